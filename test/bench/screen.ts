@@ -21,13 +21,13 @@ function cpuTimeOf(pid: number): number {
 
 /** The share of one core that the terminal takes, percent, and the frames that it paints a second. */
 async function measureCpuAndFrames(terminal: PseudoTerminal): Promise<{ processor_percent: number; frames_s: number }> {
-  const [before, frames, startedAt] = [cpuTimeOf(terminal.pid), terminal.frames, performance.now()];
+  const [before, frames, startedAt] = [cpuTimeOf(terminal.pid), terminal.frameCount, performance.now()];
   await sleep(SECONDS * 1000);
   const ms = performance.now() - startedAt;
   const share = (100 * (cpuTimeOf(terminal.pid) - before)) / ms;
   return {
     processor_percent: Math.round(10 * share) / 10,
-    frames_s: Math.round((1000 * (terminal.frames - frames)) / ms),
+    frames_s: Math.round((1000 * (terminal.frameCount - frames)) / ms),
   };
 }
 
@@ -36,13 +36,13 @@ async function measureInputLatency(terminal: PseudoTerminal): Promise<{ p50: num
   const latencies: number[] = [];
   for (let i = 0; i < KEY_PRESSES; i++) {
     const typed = 'abcdefghij'[i % 10] ?? '';
-    terminal.keys(`\u0015${typed}`);
+    terminal.sendKeys(`\u0015${typed}`);
     const startedAt = performance.now();
     while (!terminal.rows().at(-2)?.startsWith(`│ › ${typed}`)) await sleep(1);
     latencies.push(performance.now() - startedAt);
     await sleep(40 + Math.random() * 60);
   }
-  terminal.keys('\u0015');
+  terminal.sendKeys('\u0015');
   latencies.sort((a, b) => a - b);
   return { p50: Math.round(latencies[KEY_PRESSES / 2] ?? 0), p90: Math.round(latencies[KEY_PRESSES * 0.9] ?? 0) };
 }
@@ -79,9 +79,9 @@ function startLoad(client: Cluster): () => Promise<void> {
 
 const terminal = new PseudoTerminal(TUI_PATH, ['--temp'], { columns: 120, rows: 40 });
 try {
-  await terminal.shows('any one node can fail');
-  terminal.keys('nodes\r');
-  await terminal.shows('127.0.0.1:');
+  await terminal.waitForText('any one node can fail');
+  terminal.sendKeys('nodes\r');
+  await terminal.waitForText('127.0.0.1:');
   const nodes = [...new Set(terminal.text().match(/127\.0\.0\.1:\d+/g) ?? [])];
   // Leaders are spread over the nodes first.
   await sleep(10_000);
@@ -99,7 +99,7 @@ try {
   await client.close();
   process.stdout.write(`${JSON.stringify({ rest, loaded, head })}\n`);
 } finally {
-  terminal.keys('\u0015\u0004');
+  terminal.sendKeys('\u0015\u0004');
   await Promise.race([terminal.exited, sleep(10_000)]);
   await terminal.close();
 }

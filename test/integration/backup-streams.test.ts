@@ -66,7 +66,7 @@ describe('a backup through a pipe @long', function () {
     for (const target of ['-', '/dev/tty']) {
       const args = ['--connect', shared().cluster.addresses.join(), 'backup', target];
       const terminal = new PseudoTerminal(join(projectRoot(), 'dist/tui/main.js'), args, { columns: 200, rows: 10 });
-      await terminal.shows('is a terminal');
+      await terminal.waitForText('is a terminal');
       expect(await terminal.exited).to.equal(2);
       await terminal.close();
     }

@@ -125,10 +125,11 @@ describe('the recording of release 0.2.0', () => {
       rows: 40,
     });
     try {
-      for (const part of ['n1 ●', 'n2 ●', 'n3 ★', 'read city @n2', 'Tromsø', 'size orders']) await terminal.shows(part);
-      terminal.keys(LEFT.repeat(30));
+      for (const part of ['n1 ●', 'n2 ●', 'n3 ★', 'read city @n2', 'Tromsø', 'size orders'])
+        await terminal.waitForText(part);
+      terminal.sendKeys(LEFT.repeat(30));
       await terminal.until('a moment before `size orders`', (screen) => !screen.text().includes('size orders'));
-      terminal.keys(CTRL_D);
+      terminal.sendKeys(CTRL_D);
       expect(await terminal.exited).to.equal(0);
     } finally {
       await terminal.close();

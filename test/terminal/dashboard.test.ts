@@ -6,16 +6,16 @@ import { PseudoTerminal, type PseudoTerminalOptions } from './pseudo-terminal.js
 const FIXTURE = fileURLToPath(new URL('./fixture-dashboard.js', import.meta.url));
 
 describe('the dashboard in a terminal', () => {
-  let open: PseudoTerminal[] = [];
+  let terminals: PseudoTerminal[] = [];
   afterEach(async () => {
-    await Promise.all(open.map((each) => each.close()));
-    open = [];
+    await Promise.all(terminals.map((screen) => screen.close()));
+    terminals = [];
   });
 
-  async function started(size: PseudoTerminalOptions, ...words: string[]): Promise<PseudoTerminal> {
-    const terminal = new PseudoTerminal(FIXTURE, words, size);
-    open.push(terminal);
-    await terminal.shows('n1 leads');
+  async function startDashboard(size: PseudoTerminalOptions, ...args: string[]): Promise<PseudoTerminal> {
+    const terminal = new PseudoTerminal(FIXTURE, args, size);
+    terminals.push(terminal);
+    await terminal.waitForText('n1 leads');
     return terminal;
   }
 
@@ -24,9 +24,9 @@ describe('the dashboard in a terminal', () => {
     { columns: 80, rows: 24 },
   ])
     it(`uses colours for light and dark backgrounds, and draws cache line states as bars, at ${size.columns} columns`, async () => {
-      const terminal = await started(size);
-      expect(terminal.inks.has(null), 'uses the default foreground colour').to.equal(true);
-      expect([...terminal.inks])
+      const terminal = await startDashboard(size);
+      expect(terminal.foregroundColours.has(null), 'uses the default foreground colour').to.equal(true);
+      expect([...terminal.foregroundColours])
         .not.to.include(7)
         .and.not.to.include(15);
       const bars = ['M', 'E', 'S', 'I'].map(
@@ -36,23 +36,29 @@ describe('the dashboard in a terminal', () => {
     });
 
   it('draws its charts in ASCII with --ascii', async () => {
-    const terminal = await started({ columns: 80, rows: 24, env: { LANG: 'C' } }, '--ascii');
+    const terminal = await startDashboard({ columns: 80, rows: 24, env: { LANG: 'C' } }, '--ascii');
     expect(terminal.text()).to.include("'::").and.not.to.include('?');
   });
 
   it('returns to the shell on Ctrl-Z and on quit, and never changes the window title', async () => {
     const env = { PS1: 'READY> ', ENV: '' };
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', columns: 100, env });
-    open.push(terminal);
-    await terminal.shows('READY>');
-    terminal.keys(`sh -c '"${process.execPath}" "${FIXTURE}"; :'\r`);
-    await terminal.shows('n1 leads');
-    terminal.keys('\u001a');
-    await terminal.until('the shell', (each) => !each.isAlternate && each.text().trimEnd().endsWith('READY>'));
-    terminal.keys('fg\r');
-    await terminal.shows('n1 leads');
-    terminal.keys('q');
-    await terminal.until('the shell', (each) => !each.isAlternate && each.text().trimEnd().endsWith('READY>'));
+    terminals.push(terminal);
+    await terminal.waitForText('READY>');
+    terminal.sendKeys(`sh -c '"${process.execPath}" "${FIXTURE}"; :'\r`);
+    await terminal.waitForText('n1 leads');
+    terminal.sendKeys('\u001a');
+    await terminal.until(
+      'the shell',
+      (screen) => !screen.isAlternateScreen && screen.text().trimEnd().endsWith('READY>'),
+    );
+    terminal.sendKeys('fg\r');
+    await terminal.waitForText('n1 leads');
+    terminal.sendKeys('q');
+    await terminal.until(
+      'the shell',
+      (screen) => !screen.isAlternateScreen && screen.text().trimEnd().endsWith('READY>'),
+    );
     for (const kind of '012') expect(terminal.raw, 'a title is set').not.to.include(`\u001b]${kind};`);
   });
 });

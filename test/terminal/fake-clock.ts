@@ -3,7 +3,7 @@ import type { Timer } from '../../protocol/env.js';
 import type { ScreenClock } from '../../tui/session/store.js';
 
 /** Noon of a winter day, local time: prints the same in every time zone. */
-const WALL = new Date(2026, 0, 15, 12, 4, 31).getTime();
+const START_WALL_MS = new Date(2026, 0, 15, 12, 4, 31).getTime();
 
 export class FakeClock implements ScreenClock {
   #time = 1000;
@@ -14,7 +14,7 @@ export class FakeClock implements ScreenClock {
   }
 
   wall(): number {
-    return WALL + this.#time - 1000;
+    return START_WALL_MS + this.#time - 1000;
   }
 
   after(delay_ms: number, task: () => void): Timer {
@@ -22,7 +22,7 @@ export class FakeClock implements ScreenClock {
     this.#tasks.push(entry);
     return {
       cancel: () => {
-        this.#tasks = this.#tasks.filter((each) => each !== entry);
+        this.#tasks = this.#tasks.filter((timer) => timer !== entry);
       },
     };
   }
@@ -31,9 +31,9 @@ export class FakeClock implements ScreenClock {
   advance(ms: number): void {
     const end = this.#time + ms;
     for (;;) {
-      const next = this.#tasks.filter((each) => each.due <= end).sort((a, b) => a.due - b.due)[0];
+      const next = this.#tasks.filter((timer) => timer.due <= end).sort((a, b) => a.due - b.due)[0];
       if (!next) break;
-      this.#tasks = this.#tasks.filter((each) => each !== next);
+      this.#tasks = this.#tasks.filter((timer) => timer !== next);
       this.#time = Math.max(this.#time, next.due);
       next.task();
     }
@@ -41,7 +41,7 @@ export class FakeClock implements ScreenClock {
   }
 
   /** Timers that wait. */
-  get waiting(): number {
+  get pendingTimers(): number {
     return this.#tasks.length;
   }
 }

@@ -9,34 +9,45 @@ import type { LocalNode } from '../../tui/cluster/types.js';
 import type { ScreenContext } from '../../tui/session/context.js';
 import { Recording } from '../../tui/session/recording.js';
 import type { Reply } from '../../tui/session/reply.js';
-import { down, failure, grammar, group, healthy, leading, local, reply, status, up } from './screen-world.js';
+import {
+  downEvent,
+  errorReply,
+  fakeGrammar,
+  groupState,
+  healthyEvents,
+  leaderState,
+  localNode,
+  okReply,
+  statusEvent,
+  upEvent,
+} from './screen-world.js';
 
-const listeners = new Set<(news: Observation) => void>();
+const listeners = new Set<(event: Observation) => void>();
 const watchers = new Set<(nodes: readonly LocalNode[]) => void>();
 const values: unknown[] = [];
-const processes = new Map(['n1', 'n2', 'n3'].map((id) => [id, local(id)]));
-const world = { commit: 1042, term: 7, leader: 'n1', since: Date.now() - 252_000, began: Date.now() - 723_000 };
+const processes = new Map(['n1', 'n2', 'n3'].map((id) => [id, localNode(id)]));
+const fakeCluster = { commit: 1042, term: 7, leader: 'n1', since: Date.now() - 252_000, began: Date.now() - 723_000 };
 let session: SessionInfo = { id: 0, state: 'none' };
 
-function tell(news: Observation): void {
-  for (const listener of listeners) listener(news);
+function emit(event: Observation): void {
+  for (const listener of listeners) listener(event);
 }
 
-function record(line: string): void {
+function logAction(line: string): void {
   const file = process.env['FIXTURE_LEFT'];
   if (file) appendFileSync(file, `${line}\n`);
 }
 
-function alive(): string[] {
+function runningNodes(): string[] {
   return [...processes.values()].filter((node) => node.state === 'running').map((node) => node.id);
 }
 
-function push(): void {
-  const { commit, term, leader } = world;
-  const s0 = { commit, applied: commit, last: commit, term, since_ms: Date.now() - world.since };
-  const c = { commit: 17, applied: 17, term: term - 4, since_ms: Date.now() - world.since };
-  const started_ms = Date.now() - world.began;
-  for (const id of alive()) {
+function pushStatus(): void {
+  const { commit, term, leader } = fakeCluster;
+  const s0 = { commit, applied: commit, last: commit, term, since_ms: Date.now() - fakeCluster.since };
+  const c = { commit: 17, applied: 17, term: term - 4, since_ms: Date.now() - fakeCluster.since };
+  const started_ms = Date.now() - fakeCluster.began;
+  for (const id of runningNodes()) {
     const members = [...processes.values()].map((node) => ({
       ...node,
       connected: node.state === 'running',
@@ -44,83 +55,85 @@ function push(): void {
     }));
     const groups =
       id === leader
-        ? { c: leading(id, c), s0: leading(id, { ...s0, match: matches(commit) }) }
-        : { c: group({ ...c, leader }), s0: group({ ...s0, leader }) };
-    tell(status(id, groups, { started_ms, members }));
+        ? { c: leaderState(id, c), s0: leaderState(id, { ...s0, match: matchIndexes(commit) }) }
+        : { c: groupState({ ...c, leader }), s0: groupState({ ...s0, leader }) };
+    emit(statusEvent(id, groups, { started_ms, members }));
   }
 }
 
-function matches(commit: number): Record<string, number> {
-  return Object.fromEntries([...processes.keys()].map((id) => [id, alive().includes(id) ? commit : 1042]));
+function matchIndexes(commit: number): Record<string, number> {
+  return Object.fromEntries([...processes.keys()].map((id) => [id, runningNodes().includes(id) ? commit : 1042]));
 }
 
-function order(verb: string, id: string): Reply {
+function controlNode(verb: string, id: string): Reply {
   const node = processes.get(id);
-  if (!node) return failure(`${verb} ${id}`, 'UNKNOWN_NODE', `there is no node ${id}`);
+  if (!node) return errorReply(`${verb} ${id}`, 'UNKNOWN_NODE', `there is no node ${id}`);
   const state = verb === 'kill' ? 'killed' : verb === 'pause' ? 'paused' : 'running';
-  processes.set(id, local(id, state));
+  processes.set(id, localNode(id, state));
   for (const watcher of watchers) watcher([...processes.values()]);
-  if (state === 'killed') setTimeout(() => tell(down(id, 'connection closed')), 20);
-  if (state === 'running') tell(up(id));
-  if (id === world.leader && state !== 'running') setTimeout(elect, 700);
-  push();
-  return reply(
+  if (state === 'killed') setTimeout(() => emit(downEvent(id, 'connection closed')), 20);
+  if (state === 'running') emit(upEvent(id));
+  if (id === fakeCluster.leader && state !== 'running') setTimeout(electLeader, 700);
+  pushStatus();
+  return okReply(
     `${verb} ${id}`,
     { node: id, state, pid: node.pid },
     { node: null, group: null, term: null, index: null },
   );
 }
 
-function elect(): void {
-  const [next] = alive();
-  if (alive().length < 2 || !next) return;
-  world.term += 1;
-  world.leader = next;
-  world.since = Date.now();
-  push();
+function electLeader(): void {
+  const [next] = runningNodes();
+  if (runningNodes().length < 2 || !next) return;
+  fakeCluster.term += 1;
+  fakeCluster.leader = next;
+  fakeCluster.since = Date.now();
+  pushStatus();
 }
 
 async function execute(line: string, signal: AbortSignal): Promise<Reply> {
-  record(`run ${line}`);
-  const [word = '', ...rest] = line.split(/[\s(),]+/).filter((part) => part !== '');
-  const proof = { node: world.leader, term: world.term, index: world.commit + 1, ms: 2.1 };
-  switch (word) {
+  logAction(`run ${line}`);
+  const [command = '', ...rest] = line.split(/[\s(),]+/).filter((part) => part !== '');
+  const metadata = { node: fakeCluster.leader, term: fakeCluster.term, index: fakeCluster.commit + 1, ms: 2.1 };
+  switch (command) {
     case 'enqueue':
       values.push(rest.join(' '));
-      world.commit += 1;
+      fakeCluster.commit += 1;
       session = { id: 12, state: 'open' };
-      push();
-      return reply(line, { queue: 'default', id: values.length }, proof);
+      pushStatus();
+      return okReply(line, { queue: 'default', id: values.length }, metadata);
     case 'dequeue':
-      if (values.length > 0) return reply(line, values.shift(), proof);
-      return rest.includes('--wait') ? wait(line, signal) : reply(line, null, { ...proof, found: false });
+      if (values.length > 0) return okReply(line, values.shift(), metadata);
+      return rest.includes('--wait')
+        ? waitUntilCancelled(line, signal)
+        : okReply(line, null, { ...metadata, found: false });
     case 'nodes':
-      return reply(line, nodeRows(), { group: null, index: null, term: null, ms: 3.4 });
+      return okReply(line, nodeRows(), { group: null, index: null, term: null, ms: 3.4 });
     case 'log':
-      return reply(line, logRows(), proof);
+      return okReply(line, logRows(), metadata);
     case 'kill':
     case 'pause':
     case 'resume':
     case 'start':
-      return order(word, rest[0] ?? '');
+      return controlNode(command, rest[0] ?? '');
     case 'evil':
-      return reply(line, 'a\u001b[31mred\u001b]0;title\u0007\u202eabc\u0000 👩‍👩‍👧 宽字', proof);
+      return okReply(line, 'a\u001b[31mred\u001b]0;title\u0007\u202eabc\u0000 👩‍👩‍👧 宽字', metadata);
     case 'crash':
       setTimeout(() => {
         throw new Error('a defect');
       }, 10);
-      return reply(line, null);
+      return okReply(line, null);
     case 'warn':
       process.stderr.write('a stray warning\n');
-      return reply(line, null);
+      return okReply(line, null);
     default:
-      return failure(line, 'UNKNOWN_WORD', `there is no command ${word}`);
+      return errorReply(line, 'UNKNOWN_WORD', `there is no command ${command}`);
   }
 }
 
-function wait(line: string, signal: AbortSignal): Promise<Reply> {
+function waitUntilCancelled(line: string, signal: AbortSignal): Promise<Reply> {
   return new Promise((resolve) => {
-    signal.addEventListener('abort', () => resolve(failure(line, 'CANCELLED')), { once: true });
+    signal.addEventListener('abort', () => resolve(errorReply(line, 'CANCELLED')), { once: true });
   });
 }
 
@@ -129,17 +142,17 @@ function nodeRows(): unknown[] {
     id: node.id,
     address: node.address,
     state: node.state,
-    role: node.id === world.leader ? 'leader' : 'follower',
-    term: world.term,
-    commit: world.commit,
+    role: node.id === fakeCluster.leader ? 'leader' : 'follower',
+    term: fakeCluster.term,
+    commit: fakeCluster.commit,
     lag: 0,
   }));
 }
 
 function logRows(): unknown[] {
   return Array.from({ length: 8 }, (_, nth) => ({
-    index: world.commit - 7 + nth,
-    term: world.term,
+    index: fakeCluster.commit - 7 + nth,
+    term: fakeCluster.term,
     kind: nth === 0 ? 'noop' : 'command',
     session: nth === 0 ? null : 12,
     command: nth === 0 ? '' : `enqueue(${nth * 7})`,
@@ -150,15 +163,15 @@ function logRows(): unknown[] {
 
 const context: ScreenContext = {
   title: 'demo',
-  grammar,
-  history: { load: async () => ['log 5', 'enqueue(1)'], add: (line) => record(`history ${line}`) },
+  grammar: fakeGrammar,
+  history: { load: async () => ['log 5', 'enqueue(1)'], add: (line) => logAction(`history ${line}`) },
   view: { use: 'auto', focus: 'auto', onChange: () => () => {} },
   options: { ascii: process.env['FIXTURE_ASCII'] === '1', readonly: false },
   recording: new Recording(),
   observe(listener) {
     listeners.add(listener);
-    for (const news of healthy()) listener(news);
-    push();
+    for (const event of healthyEvents()) listener(event);
+    pushStatus();
     return () => listeners.delete(listener);
   },
   watchProcesses(listener) {
@@ -178,18 +191,19 @@ const context: ScreenContext = {
   isQuitCommand: (line) => ['exit', 'quit', '-1'].includes(line.trim()),
   execute,
   async close() {
-    record('left');
+    logAction('left');
   },
 };
 
 if (process.env['FIXTURE_BUSY'] === '1') {
   setInterval(() => {
-    if (alive().length >= 2 && alive().includes(world.leader)) world.commit += Math.floor(Math.random() * 9);
-    push();
+    if (runningNodes().length >= 2 && runningNodes().includes(fakeCluster.leader))
+      fakeCluster.commit += Math.floor(Math.random() * 9);
+    pushStatus();
   }, 100).unref();
 }
 
 const { runScreen } = await import('../../tui/app.js');
 const code = await runScreen(context);
-record(`code ${code}`);
+logAction(`code ${code}`);
 process.exit(code);

@@ -6,65 +6,67 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { PseudoTerminal } from './pseudo-terminal.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const CONTROL_D = '\u0004';
 
 describe('a lock shared between the TUI and a line-mode terminal', function () {
   this.timeout(90_000);
   let home = '';
-  const open: PseudoTerminal[] = [];
+  const terminals: PseudoTerminal[] = [];
 
   beforeEach(() => {
     home = realpathSync(mkdtempSync(join(tmpdir(), 'concord-locks-')));
   });
 
   afterEach(async () => {
-    await Promise.all(open.splice(0).map((each) => each.close()));
+    await Promise.all(terminals.splice(0).map((screen) => screen.close()));
     rmSync(home, { recursive: true, force: true });
   });
 
-  function terminal(words: string[], env: Record<string, string> = {}): PseudoTerminal {
-    const one = new PseudoTerminal(MAIN, words, { columns: 120, rows: 40, env: { TMPDIR: home, ...env } });
-    open.push(one);
-    return one;
+  function openTerminal(args: string[], env: Record<string, string> = {}): PseudoTerminal {
+    const opened = new PseudoTerminal(CLI_PROGRAM, args, { columns: 120, rows: 40, env: { TMPDIR: home, ...env } });
+    terminals.push(opened);
+    return opened;
   }
 
   it('is visible in both, and its holder is notified immediately of a revocation', async () => {
-    const first = terminal(['--temp']);
-    await first.shows('any one node can fail');
-    first.keys('acquire build --note nightly\r');
-    await first.shows('you hold build exclusively');
-    await first.until('the lock in the locks panel', (each) => /build +you /.test(each.text()));
-    first.keys('nodes\r');
-    await first.shows('ADDRESS');
+    const first = openTerminal(['--temp']);
+    await first.waitForText('any one node can fail');
+    first.sendKeys('acquire build --note nightly\r');
+    await first.waitForText('you hold build exclusively');
+    await first.until('the lock in the locks panel', (screen) => /build +you /.test(screen.text()));
+    first.sendKeys('nodes\r');
+    await first.waitForText('ADDRESS');
     const addresses = [...new Set([...first.text().matchAll(/127\.0\.0\.1:\d+/g)].map(([address]) => address))];
     expect(addresses).to.have.length(3);
 
     // Where no cursor can be moved there are lines.
-    const second = terminal(['--connect', addresses.join(',')], { TERM: 'dumb' });
-    await second.shows('concord>');
-    second.keys('locks\r');
-    await second.until('the lock', (each) => /^build +x +1 +0 /m.test(each.text()));
-    second.keys('lock build\r');
-    await second.shows('nightly');
-    second.keys('revoke build\r');
-    await second.shows('error CONFIRM');
+    const second = openTerminal(['--connect', addresses.join(',')], { TERM: 'dumb' });
+    await second.waitForText('concord>');
+    second.sendKeys('locks\r');
+    await second.until('the lock', (screen) => /^build +x +1 +0 /m.test(screen.text()));
+    second.sendKeys('lock build\r');
+    await second.waitForText('nightly');
+    second.sendKeys('revoke build\r');
+    await second.waitForText('error CONFIRM');
     expect(first.text()).not.to.contain('lost the lock');
-    second.keys('revoke build --yes\r');
-    await first.shows('lost the lock build: it was revoked');
-    await first.until('a screen without the lock', (each) => !/build +you /.test(each.text()));
+    second.sendKeys('revoke build --yes\r');
+    await first.waitForText('lost the lock build: it was revoked');
+    await first.until('a screen without the lock', (screen) => !/build +you /.test(screen.text()));
 
-    second.keys('acquire build\r');
-    await second.until('the lock', (each) => /lock build {2}mode x {2}token \d+/.test(each.text()));
-    first.keys('revoke build\ry\r');
-    await second.shows('! lost the lock build: it was revoked');
-    await second.until('a new prompt', (each) => /lost the lock.*\n(?:.*\n)*concord> *$/.test(each.text().trimEnd()));
-    second.keys('exit\r');
+    second.sendKeys('acquire build\r');
+    await second.until('the lock', (screen) => /lock build {2}mode x {2}token \d+/.test(screen.text()));
+    first.sendKeys('revoke build\ry\r');
+    await second.waitForText('! lost the lock build: it was revoked');
+    await second.until('a new prompt', (screen) =>
+      /lost the lock.*\n(?:.*\n)*concord> *$/.test(screen.text().trimEnd()),
+    );
+    second.sendKeys('exit\r');
     expect(await second.exited).to.equal(2);
     expect(second.raw).not.to.contain('\u001b');
     // While another program is connected, leaving asks first.
-    await first.until('no other connected client', (each) => each.text().includes('1 client'));
-    first.keys(CONTROL_D);
+    await first.until('no other connected client', (screen) => screen.text().includes('1 client'));
+    first.sendKeys(CONTROL_D);
     expect(await first.exited).to.equal(0);
   });
 });

@@ -19,10 +19,10 @@ import type { CursorPosition, FrameSink } from '../../tui/terminal/frame-out.js'
 import { createTheme } from '../../tui/view/look.js';
 import { mountScreen } from '../../tui/view/mount.js';
 import { FakeClock } from './fake-clock.js';
-import { grammar } from './screen-world.js';
+import { fakeGrammar } from './screen-world.js';
 
 /** What Ink is given for a stdout: it keeps the last frame. */
-class Capture extends EventEmitter implements FrameSink {
+class FrameCapture extends EventEmitter implements FrameSink {
   frame = '';
   frames = 0;
   cursor: CursorPosition | null = null;
@@ -41,13 +41,13 @@ class Capture extends EventEmitter implements FrameSink {
     return true;
   }
 
-  setCursor(place: CursorPosition | null): void {
-    this.cursor = place;
+  setCursor(position: CursorPosition | null): void {
+    this.cursor = position;
   }
 }
 
 /** The size of a screen and how it looks. */
-export interface PictureOptions {
+export interface RenderedScreenOptions {
   readonly columns: number;
   readonly rows: number;
   readonly ascii?: boolean;
@@ -57,33 +57,33 @@ export interface PictureOptions {
 }
 
 /** A screen of one size that is told things and looked at. Take it down with `close`. */
-export class Picture {
+export class RenderedScreen {
   readonly clock = new FakeClock();
   readonly recording = new Recording();
   readonly store: ScreenStore;
-  readonly #out: Capture;
+  readonly #capture: FrameCapture;
   readonly #unmount: () => void;
-  #failure: unknown = null;
+  #renderError: unknown = null;
 
-  constructor(options: PictureOptions) {
+  constructor(options: RenderedScreenOptions) {
     const { columns, rows, ascii = false, colour = true, readonly = false, title = 'demo' } = options;
     const empty = initialScreenState(title, readonly, this.clock.now());
     this.store = new ReducerStore(empty, reduceScreen, this.clock, this.recording.onAction);
     this.store.dispatch({ kind: 'resize', columns, rows });
-    this.#out = new Capture(columns, rows);
+    this.#capture = new FrameCapture(columns, rows);
     const theme = createTheme({ ascii, colour });
     const source = { get: memoizeDisplayedState(this.store.get, this.recording), subscribe: this.store.subscribe };
-    this.#unmount = mountScreen({ source, out: this.#out, theme, grammar }, (error) => {
-      this.#failure = error;
+    this.#unmount = mountScreen({ source, out: this.#capture, theme, grammar: fakeGrammar }, (error) => {
+      this.#renderError = error;
     });
   }
 
-  tell(...news: readonly Observation[]): this {
-    for (const each of news) this.store.dispatch({ kind: 'observation', news: each });
+  observe(...events: readonly Observation[]): this {
+    for (const event of events) this.store.dispatch({ kind: 'observation', news: event });
     return this;
   }
 
-  processes(...nodes: readonly LocalNode[]): this {
+  setProcesses(...nodes: readonly LocalNode[]): this {
     this.store.dispatch({ kind: 'processes', nodes });
     return this;
   }
@@ -99,54 +99,54 @@ export class Picture {
   }
 
   /** A line and what it came to; without a reply it still runs. */
-  ran(line: string, reply?: Reply): this {
+  addCommand(line: string, reply?: Reply): this {
     const id = this.store.get().nextId;
     this.output({ do: 'queued', id, line }).output({ do: 'started', id });
     return reply ? this.output({ do: 'replied', id, reply }) : this;
   }
 
-  session(session: SessionInfo, heldLocks: readonly string[] = []): this {
+  setSession(session: SessionInfo, heldLocks: readonly string[] = []): this {
     this.store.dispatch({ kind: 'session', session, heldLocks });
     return this;
   }
 
-  ask(question: PendingConfirmation): this {
+  showPrompt(question: PendingConfirmation): this {
     this.store.dispatch({ kind: 'question', question });
     return this;
   }
 
   /** Lets time pass, a tick each second. */
-  pass(ms: number): this {
-    for (let left = ms; left > 0; left -= 1000) {
-      this.clock.advance(Math.min(1000, left));
+  advance(ms: number): this {
+    for (let remaining_ms = ms; remaining_ms > 0; remaining_ms -= 1000) {
+      this.clock.advance(Math.min(1000, remaining_ms));
       this.store.dispatch({ kind: 'tick' });
     }
     return this;
   }
 
   /** The picture as it is now, with its codes. Checks what holds for every picture. */
-  async coloured(): Promise<string> {
+  async colouredFrame(): Promise<string> {
     await new Promise(setImmediate);
-    if (this.#failure) throw this.#failure;
+    if (this.#renderError) throw this.#renderError;
     const { columns, rows } = this.store.get().size;
-    const lines = this.#out.frame.split('\n');
+    const lines = this.#capture.frame.split('\n');
     expect(lines.length, 'rows of the frame').to.be.at.most(rows);
     for (const line of lines) {
-      const text = withoutColours(line);
+      const text = stripColours(line);
       expect(text, 'control characters').not.to.match(/\p{Cc}/u);
       expect(displayWidth(text), `width of "${text}"`).to.be.at.most(columns);
     }
-    return this.#out.frame;
+    return this.#capture.frame;
   }
 
   /** The picture as it is now, without its codes. */
   async text(): Promise<string> {
-    return withoutColours(await this.coloured());
+    return stripColours(await this.colouredFrame());
   }
 
   /** Where the cursor stands. */
   get cursor(): CursorPosition | null {
-    return this.#out.cursor;
+    return this.#capture.cursor;
   }
 
   close(): void {
@@ -156,17 +156,17 @@ export class Picture {
 }
 
 const ESC = '\u001b';
-const COLOUR = new RegExp(`${ESC}\\[[\\d;]*m`, 'g');
+const COLOUR_CODE = new RegExp(`${ESC}\\[[\\d;]*m`, 'g');
 
 /** A text without the codes of colours. */
-function withoutColours(text: string): string {
-  return text.replaceAll(COLOUR, '');
+function stripColours(text: string): string {
+  return text.replaceAll(COLOUR_CODE, '');
 }
 
 /** Compares with test/golden/`name`.txt; with UPDATE=1 in the environment it writes that file. */
-export function expectGolden(name: string, picture: string): void {
+export function expectGolden(name: string, frame: string): void {
   const file = join(process.cwd(), 'test', 'golden', `${name}.txt`);
-  const text = `${picture}\n`;
+  const text = `${frame}\n`;
   if (process.env['UPDATE'] === '1') {
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, text);

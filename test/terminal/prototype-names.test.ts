@@ -12,17 +12,17 @@ import { buildMetricTable } from '../../tui/words/metric-table.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { TuiRecorder } from '../simulation/onlooker.js';
 import { waitForLeader } from '../simulation/words.js';
-import { Picture } from './picture.js';
-import { reply } from './screen-world.js';
+import { RenderedScreen } from './picture.js';
+import { okReply } from './screen-world.js';
 
 const NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
 const NODES = ['constructor', 'toString', 'valueOf'];
-const LOOK = createTheme({ ascii: false, colour: false });
+const THEME = createTheme({ ascii: false, colour: false });
 
 /** Records a cluster with a client, a queue and a lock of each name, in which one node fails and returns. */
-async function record(): Promise<Recording> {
+async function recordCluster(): Promise<Recording> {
   const cluster = new SimulatedCluster(1, { ids: NODES });
-  const onlooker = new TuiRecorder(cluster);
+  const recorder = new TuiRecorder(cluster);
   cluster.start(...NODES);
   const leader = await waitForLeader(cluster);
   cluster.kill(leader);
@@ -40,14 +40,14 @@ async function record(): Promise<Recording> {
     await cluster.result(Promise.resolve(message?.reject()));
   }
   await cluster.advance(1500);
-  return decodeRecording(encodeRecording(onlooker.toRecording('names')), 'names.recording');
+  return decodeRecording(encodeRecording(recorder.toRecording('names')), 'names.recording');
 }
 
 describe('resources named like Object.prototype members', () => {
   let recording: Recording;
 
   before(async () => {
-    recording = await record();
+    recording = await recordCluster();
   });
 
   it('keeps their queue samples and events in a saved and reloaded recording', () => {
@@ -61,7 +61,7 @@ describe('resources named like Object.prototype members', () => {
   });
 
   it('shows them in the TUI', async () => {
-    const screen = new Picture({ columns: 200, rows: 60 });
+    const screen = new RenderedScreen({ columns: 200, rows: 60 });
     try {
       for (const { action } of recording.actions()) if (action.kind !== 'message') screen.store.dispatch(action);
       const text = await screen.text();
@@ -76,20 +76,20 @@ describe('resources named like Object.prototype members', () => {
   });
 
   it('shows a healthy dashboard row for each such node', () => {
-    const figures = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new LogView() };
-    const { title, nodes } = buildFrame(recording.stateAt(recording.endTime), LOOK, figures);
+    const measurements = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new LogView() };
+    const { title, nodes } = buildFrame(recording.stateAt(recording.endTime), THEME, measurements);
     expect(title).to.include(' AVAILABLE');
     expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);
   });
 
   it('leaves a table cell empty if only another row has a key named constructor', () => {
-    const rows = tableRows([{ id: 1, constructor: 'x' }, { id: 2 }], 80, LOOK);
+    const rows = tableRows([{ id: 1, constructor: 'x' }, { id: 2 }], 80, THEME);
     expect(rows[2]?.map(({ text }) => text.trim())).to.deep.equal(['2', '-']);
   });
 
   it('finds a row by a batch file field path if another row has a toString key', () => {
     const result = [{ body: { toString: 1 } }, { body: 'b', id: 2 }];
-    expect(getReplyField(reply('peek', result), 'result.b.id')).to.equal(2);
+    expect(getReplyField(okReply('peek', result), 'result.b.id')).to.equal(2);
   });
 });
 

@@ -9,105 +9,111 @@ import { expect } from 'chai';
 import { PseudoTerminal, type PseudoTerminalOptions } from './pseudo-terminal.js';
 
 const FIXTURE = fileURLToPath(new URL('./fixture-screen.js', import.meta.url));
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const BACKSPACE = '\u007f';
 const ESC = '\u001b';
 
 describe('the TUI in a pseudo-terminal', () => {
-  let folder = '';
-  let open: PseudoTerminal[] = [];
+  let directory = '';
+  let terminals: PseudoTerminal[] = [];
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-screen-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-screen-'));
   });
 
   afterEach(async () => {
-    await Promise.all(open.map((each) => each.close()));
-    open = [];
-    rmSync(folder, { recursive: true, force: true });
+    await Promise.all(terminals.map((screen) => screen.close()));
+    terminals = [];
+    rmSync(directory, { recursive: true, force: true });
   });
 
   /** The fixture, ready for keys. */
-  async function started(options: PseudoTerminalOptions = {}): Promise<PseudoTerminal> {
-    const env = { FIXTURE_LEFT: join(folder, 'left'), ...options.env };
+  async function startFixture(options: PseudoTerminalOptions = {}): Promise<PseudoTerminal> {
+    const env = { FIXTURE_LEFT: join(directory, 'left'), ...options.env };
     const terminal = new PseudoTerminal(FIXTURE, [], { ...options, env });
-    open.push(terminal);
+    terminals.push(terminal);
     await terminal.until(
       'the prompt',
-      (each) => /[›>] *(│|\|)?$/m.test(each.text()) && each.text().includes(' AVAILABLE'),
+      (screen) => /[›>] *(│|\|)?$/m.test(screen.text()) && screen.text().includes(' AVAILABLE'),
     );
     return terminal;
   }
 
   /** What the fixture was made to do, in order. */
-  function done(): string[] {
-    const file = join(folder, 'left');
+  function loggedActions(): string[] {
+    const file = join(directory, 'left');
     return existsSync(file) ? readFileSync(file, 'utf8').trimEnd().split('\n') : [];
   }
 
   it('loses no input, whether it arrives key by key or in bursts', async () => {
-    const terminal = await started();
-    for (const letter of 'hello') terminal.keys(letter);
-    terminal.keys(`abc\rsecond${BACKSPACE}${BACKSPACE}`);
+    const terminal = await startFixture();
+    for (const character of 'hello') terminal.sendKeys(character);
+    terminal.sendKeys(`abc\rsecond${BACKSPACE}${BACKSPACE}`);
     const bytes = 'é👩‍💻';
-    terminal.keys(bytes.slice(0, 1));
-    terminal.keys(`${bytes.slice(1)}${BACKSPACE}`);
-    await terminal.shows('› secoé');
-    await terminal.shows('there is no command helloabc');
-    terminal.keys(`\u0015${'enqueue(1)\r'.repeat(40)}`);
-    await terminal.until('all lines run', () => done().filter((line) => line === 'run enqueue(1)').length === 40);
-    await terminal.until('an empty line', (each) => /› *│?$/m.test(each.text()) && !each.text().includes('› secoé'));
+    terminal.sendKeys(bytes.slice(0, 1));
+    terminal.sendKeys(`${bytes.slice(1)}${BACKSPACE}`);
+    await terminal.waitForText('› secoé');
+    await terminal.waitForText('there is no command helloabc');
+    terminal.sendKeys(`\u0015${'enqueue(1)\r'.repeat(40)}`);
+    await terminal.until(
+      'all lines run',
+      () => loggedActions().filter((line) => line === 'run enqueue(1)').length === 40,
+    );
+    await terminal.until(
+      'an empty line',
+      (screen) => /› *│?$/m.test(screen.text()) && !screen.text().includes('› secoé'),
+    );
   });
 
   it('shows the address that it is waiting for while no node responds', async () => {
     const silent = createServer().listen(0, '127.0.0.1');
     await once(silent, 'listening');
     const address = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
-    const terminal = new PseudoTerminal(MAIN, ['--connect', address]);
-    open.push(terminal);
-    await terminal.shows(`no response from ${address} yet; press Ctrl-C to cancel`);
-    terminal.keys('\u0003');
+    const terminal = new PseudoTerminal(CLI_PROGRAM, ['--connect', address]);
+    terminals.push(terminal);
+    await terminal.waitForText(`no response from ${address} yet; press Ctrl-C to cancel`);
+    terminal.sendKeys('\u0003');
     await terminal.exited;
     silent.close();
   });
 
   it('places the cursor after the typed text, counting wide characters', async () => {
-    const terminal = await started({ columns: 80, rows: 24 });
-    terminal.keys('enq宽');
-    await terminal.shows('› enq宽');
-    await terminal.until('the cursor', (each) => each.cursor.row === 22 && each.cursor.column === 9);
+    const terminal = await startFixture({ columns: 80, rows: 24 });
+    terminal.sendKeys('enq宽');
+    await terminal.waitForText('› enq宽');
+    await terminal.until('the cursor', (screen) => screen.cursor.row === 22 && screen.cursor.column === 9);
   });
 
   it('treats a paste as one input, and asks for confirmation before running several lines', async () => {
-    const terminal = await started();
-    terminal.keys(`${ESC}[200~enqueue(1)\nlog\n${ESC}[201~`);
-    await terminal.shows('Run 2 pasted lines?');
-    expect(done()).to.deep.equal([]);
-    terminal.keys('y');
-    await terminal.until('both lines', () => done().includes('run log'));
-    expect(done()).to.deep.equal(['history enqueue(1)', 'history log', 'run enqueue(1)', 'run log']);
+    const terminal = await startFixture();
+    terminal.sendKeys(`${ESC}[200~enqueue(1)\nlog\n${ESC}[201~`);
+    await terminal.waitForText('Run 2 pasted lines?');
+    expect(loggedActions()).to.deep.equal([]);
+    terminal.sendKeys('y');
+    await terminal.until('both lines', () => loggedActions().includes('run log'));
+    expect(loggedActions()).to.deep.equal(['history enqueue(1)', 'history log', 'run enqueue(1)', 'run log']);
   });
 
   it('truncates a 1 MB paste and keeps working', async () => {
-    const terminal = await started();
-    terminal.keys(`${ESC}[200~${'x'.repeat(1 << 20)}${ESC}[201~`);
-    await terminal.shows('Input truncated');
-    terminal.keys('\u0015log\r');
-    await terminal.until('the next command', () => done().includes('run log'));
+    const terminal = await startFixture();
+    terminal.sendKeys(`${ESC}[200~${'x'.repeat(1 << 20)}${ESC}[201~`);
+    await terminal.waitForText('Input truncated');
+    terminal.sendKeys('\u0015log\r');
+    await terminal.until('the next command', () => loggedActions().includes('run log'));
   });
 
   it('cancels a waiting command on Ctrl-C and accepts the next one', async () => {
-    const terminal = await started();
-    terminal.keys('dequeue --wait 10s\r');
-    await terminal.shows('^C to cancel');
-    terminal.keys('\u0003');
-    await terminal.shows('cancelled');
-    terminal.keys('log\r');
-    await terminal.until('the next command', () => done().includes('run log'));
+    const terminal = await startFixture();
+    terminal.sendKeys('dequeue --wait 10s\r');
+    await terminal.waitForText('^C to cancel');
+    terminal.sendKeys('\u0003');
+    await terminal.waitForText('cancelled');
+    terminal.sendKeys('log\r');
+    await terminal.until('the next command', () => loggedActions().includes('run log'));
   });
 
   it('redraws completely after rapid resizes, including to 1x1', async () => {
-    const terminal = await started({ columns: 120, rows: 40, env: { FIXTURE_BUSY: '1' } });
+    const terminal = await startFixture({ columns: 120, rows: 40, env: { FIXTURE_BUSY: '1' } });
     const sizes = [
       [80, 24],
       [120, 40],
@@ -123,8 +129,8 @@ describe('the TUI in a pseudo-terminal', () => {
       terminal.resize(columns, rows);
       await new Promise((resolve) => setTimeout(resolve, 10));
     }
-    const isWhole = (text: string) => /^ concord {2}demo[\s\S]*\n╰─.*─╯$/.test(text);
-    await terminal.until('the whole screen', (each) => isWhole(each.text()));
+    const isComplete = (text: string) => /^ concord {2}demo[\s\S]*\n╰─.*─╯$/.test(text);
+    await terminal.until('the whole screen', (screen) => isComplete(screen.text()));
     const rows = terminal.rows();
     expect(rows.filter((row) => row.includes(' concord '))).to.have.lengthOf(1);
     expect(rows.filter((row) => row.includes('─ events '))).to.have.lengthOf(1);
@@ -133,20 +139,20 @@ describe('the TUI in a pseudo-terminal', () => {
   });
 
   it('never shows a torn frame while the cluster is busy', async () => {
-    const terminal = await started({ columns: 120, rows: 40, env: { FIXTURE_BUSY: '1' } });
+    const terminal = await startFixture({ columns: 120, rows: 40, env: { FIXTURE_BUSY: '1' } });
     for (let sample = 0; sample < 300; sample++) {
       await new Promise((resolve) => setTimeout(resolve, 5));
       if (terminal.isPainting) continue;
-      const [head, ...rows] = terminal.rows();
-      expect(head).to.match(/^ concord {2}demo/);
+      const [header, ...rows] = terminal.rows();
+      expect(header).to.match(/^ concord {2}demo/);
       for (const row of rows) expect(row).to.match(/^[╭│├╰].{118}[╮│┤╯]$/u);
     }
   });
 
   it('keeps escape sequences in command output from breaking the layout', async () => {
-    const terminal = await started({ columns: 120, rows: 40 });
-    terminal.keys('evil\r');
-    await terminal.shows('宽字');
+    const terminal = await startFixture({ columns: 120, rows: 40 });
+    terminal.sendKeys('evil\r');
+    await terminal.waitForText('宽字');
     for (const row of terminal.rows().slice(1)) expect(row).to.match(/^[╭│├╰].*[╮│┤╯]$/u);
     expect(terminal.raw).not.to.include('\u202e');
   });
@@ -158,76 +164,88 @@ describe('the TUI in a pseudo-terminal', () => {
     ['SIGQUIT', 131],
   ] as const) {
     it(`restores the terminal on ${signal}, disconnects, and leaves the last output visible`, async () => {
-      const terminal = await started();
-      terminal.keys('enqueue(41)\r');
-      await terminal.shows('added message 1');
-      expect(terminal.isAlternate).to.equal(true);
+      const terminal = await startFixture();
+      terminal.sendKeys('enqueue(41)\r');
+      await terminal.waitForText('added message 1');
+      expect(terminal.isAlternateScreen).to.equal(true);
       terminal.signal(signal);
       expect(await terminal.exited).to.equal(code);
-      await terminal.until('the main screen', (each) => !each.isAlternate && each.text().includes('added message 1'));
+      await terminal.until(
+        'the main screen',
+        (screen) => !screen.isAlternateScreen && screen.text().includes('added message 1'),
+      );
       expect(terminal.text()).to.include('› enqueue(41)');
-      expect(modes(terminal.raw)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
-      expect(done().slice(-2)).to.deep.equal(['left', `code ${code}`]);
+      expect(finalModes(terminal.raw)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
+      expect(loggedActions().slice(-2)).to.deep.equal(['left', `code ${code}`]);
     });
   }
 
   it('restores the terminal on Ctrl-D', async () => {
-    const terminal = await started();
-    terminal.keys('\u0004');
+    const terminal = await startFixture();
+    terminal.sendKeys('\u0004');
     expect(await terminal.exited).to.equal(0);
-    expect(modes(terminal.raw)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
-    expect(done()).to.deep.equal(['left', 'code 0']);
+    expect(finalModes(terminal.raw)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
+    expect(loggedActions()).to.deep.equal(['left', 'code 0']);
   });
 
   it('restores the terminal before it prints a crash, and defers stderr warnings until then', async () => {
-    const terminal = await started();
-    terminal.keys('warn\rcrash\r');
+    const terminal = await startFixture();
+    terminal.sendKeys('warn\rcrash\r');
     expect(await terminal.exited).not.to.equal(0);
-    await terminal.until('the defect', (each) => !each.isAlternate && each.text().includes('a defect'));
+    await terminal.until('the defect', (screen) => !screen.isAlternateScreen && screen.text().includes('a defect'));
     const [before = '', after = ''] = terminal.raw.split(`${ESC}[?1049l`);
     expect(before).not.to.include('a stray warning');
     expect(after).to.include('a stray warning').and.include('a defect');
   });
 
   it('restores the terminal on SIGTSTP and redraws on SIGCONT', async () => {
-    const terminal = await started();
-    terminal.keys('enqueue(41)\r');
-    await terminal.shows('added message 1');
+    const terminal = await startFixture();
+    terminal.sendKeys('enqueue(41)\r');
+    await terminal.waitForText('added message 1');
     terminal.signal('SIGTSTP');
-    await terminal.until('the main screen', (each) => !each.isAlternate && each.isStopped);
+    await terminal.until('the main screen', (screen) => !screen.isAlternateScreen && screen.isStopped);
     terminal.signal('SIGCONT');
-    await terminal.until('the screen again', (each) => each.isAlternate && each.text().includes('added message 1'));
-    terminal.keys('log\r');
-    await terminal.until('the next command', () => done().includes('run log'));
+    await terminal.until(
+      'the screen again',
+      (screen) => screen.isAlternateScreen && screen.text().includes('added message 1'),
+    );
+    terminal.sendKeys('log\r');
+    await terminal.until('the next command', () => loggedActions().includes('run log'));
   });
 
   it('returns to the shell on Ctrl-Z and resumes with fg, even under a wrapper process such as npm', async () => {
-    const env = { FIXTURE_LEFT: join(folder, 'left'), PS1: 'READY> ', ENV: '' };
+    const env = { FIXTURE_LEFT: join(directory, 'left'), PS1: 'READY> ', ENV: '' };
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', env });
-    open.push(terminal);
-    await terminal.shows('READY>');
-    terminal.keys(`sh -c '"${process.execPath}" "${FIXTURE}"; :'\r`);
-    await terminal.until('the screen', (each) => each.isAlternate && each.text().includes(' AVAILABLE'));
-    terminal.keys('\u001a');
-    await terminal.until('the shell', (each) => !each.isAlternate && each.text().trimEnd().endsWith('READY>'));
-    terminal.keys('fg\r');
-    await terminal.until('the screen again', (each) => each.isAlternate && each.text().includes(' AVAILABLE'));
-    terminal.keys('log\r');
-    await terminal.until('the next command', () => done().includes('run log'));
+    terminals.push(terminal);
+    await terminal.waitForText('READY>');
+    terminal.sendKeys(`sh -c '"${process.execPath}" "${FIXTURE}"; :'\r`);
+    await terminal.until('the screen', (screen) => screen.isAlternateScreen && screen.text().includes(' AVAILABLE'));
+    terminal.sendKeys('\u001a');
+    await terminal.until(
+      'the shell',
+      (screen) => !screen.isAlternateScreen && screen.text().trimEnd().endsWith('READY>'),
+    );
+    terminal.sendKeys('fg\r');
+    await terminal.until(
+      'the screen again',
+      (screen) => screen.isAlternateScreen && screen.text().includes(' AVAILABLE'),
+    );
+    terminal.sendKeys('log\r');
+    await terminal.until('the next command', () => loggedActions().includes('run log'));
   });
 
   it('ignores Ctrl-Z if there is no shell with job control', async () => {
-    const terminal = await started();
-    terminal.keys('\u001alog\r');
-    await terminal.until('the next command', () => done().includes('run log'));
-    expect(terminal.isAlternate).to.equal(true);
+    const terminal = await startFixture();
+    terminal.sendKeys('\u001alog\r');
+    await terminal.until('the next command', () => loggedActions().includes('run log'));
+    expect(terminal.isAlternateScreen).to.equal(true);
   });
 
   it('never enables mouse reporting or clears the scrollback', async () => {
-    const terminal = await started();
-    terminal.keys('log\r');
-    await terminal.shows('INDEX');
-    terminal.keys('\u0004');
+    const terminal = await startFixture();
+    terminal.sendKeys('log\r');
+    await terminal.waitForText('INDEX');
+    terminal.sendKeys('\u0004');
     await terminal.exited;
     for (const mode of ['9', '1000', '1002', '1003', '1005', '1006', '1015', '1016']) {
       expect(terminal.raw).not.to.include(`${ESC}[?${mode}h`);
@@ -236,9 +254,9 @@ describe('the TUI in a pseudo-terminal', () => {
   });
 
   it('writes no colours with NO_COLOR, and only ASCII in a non-Unicode locale', async () => {
-    const terminal = await started({ env: { NO_COLOR: '1', LANG: 'C' } });
-    terminal.keys('nodes\r');
-    await terminal.shows('ADDRESS');
+    const terminal = await startFixture({ env: { NO_COLOR: '1', LANG: 'C' } });
+    terminal.sendKeys('nodes\r');
+    await terminal.waitForText('ADDRESS');
     expect(Buffer.from(terminal.raw).every((byte) => byte < 0x80)).to.equal(true);
     expect(terminal.raw).not.to.match(/\[(?:[\d;]*;)?(?:3\d|4\d|9\d)m/);
     expect(terminal.text()).to.include('* LEADER').and.include('o follower');
@@ -246,7 +264,7 @@ describe('the TUI in a pseudo-terminal', () => {
 });
 
 /** The last setting of each mode that the screen touches. */
-function modes(raw: string): Record<string, string> {
+function finalModes(raw: string): Record<string, string> {
   const last: Record<string, string> = {};
   for (const [, mode = '', set = ''] of raw.matchAll(new RegExp(`${ESC}\\[\\?(1049|7|2004|25)([hl])`, 'g')))
     last[mode] = set;

@@ -29,11 +29,11 @@ export class PseudoTerminal {
   constructor(file: string, args: readonly string[], options: PseudoTerminalOptions = {}) {
     const { columns = 100, rows = 30, env = {}, cwd = process.cwd(), program = process.execPath } = options;
     this.#terminal = new xterm.Terminal({ cols: columns, rows, scrollback: 1000, allowProposedApi: true });
-    const all: Record<string, string | undefined> = { ...process.env, LANG: 'C.UTF-8', CI: 'false', ...env };
+    const fullEnv: Record<string, string | undefined> = { ...process.env, LANG: 'C.UTF-8', CI: 'false', ...env };
     for (const name of ['NO_COLOR', 'FORCE_COLOR', 'LC_ALL', 'LC_CTYPE', 'NODE_V8_COVERAGE'])
-      if (!(name in env)) delete all[name];
+      if (!(name in env)) delete fullEnv[name];
     const name = env['TERM'] ?? 'xterm-256color';
-    this.#process = pty.spawn(program, [file, ...args], { name, cols: columns, rows, cwd, env: all });
+    this.#process = pty.spawn(program, [file, ...args], { name, cols: columns, rows, cwd, env: fullEnv });
     this.#process.onData((data) => {
       this.raw += data;
       this.#terminal.write(data);
@@ -48,7 +48,7 @@ export class PseudoTerminal {
   }
 
   /** Types, all of it in one piece. */
-  keys(text: string): void {
+  sendKeys(text: string): void {
     this.#process.write(text);
   }
 
@@ -67,7 +67,7 @@ export class PseudoTerminal {
   }
 
   /** Frames that were painted so far. */
-  get frames(): number {
+  get frameCount(): number {
     return this.raw.split('\u001b[?2026h').length - 1;
   }
 
@@ -83,7 +83,7 @@ export class PseudoTerminal {
   }
 
   /** Colours of the letters on the terminal's own ground, by their numbers in the palette; null for its own. */
-  get inks(): ReadonlySet<number | null> {
+  get foregroundColours(): ReadonlySet<number | null> {
     const { active } = this.#terminal.buffer;
     const cells = this.rows().flatMap((text, row) =>
       Array.from(text, (_, column) => active.getLine(active.viewportY + row)?.getCell(column)),
@@ -93,7 +93,7 @@ export class PseudoTerminal {
   }
 
   /** True while the alternate screen is shown. */
-  get isAlternate(): boolean {
+  get isAlternateScreen(): boolean {
     return this.#terminal.buffer.active.type === 'alternate';
   }
 
@@ -104,16 +104,16 @@ export class PseudoTerminal {
   }
 
   /** Waits until the condition holds. @throws Error with the screen as it is when it does not in time */
-  async until(what: string, holds: (terminal: PseudoTerminal) => boolean): Promise<void> {
-    const end = performance.now() + WAIT_MS_MAX;
-    while (!holds(this)) {
-      if (performance.now() > end) throw new Error(`timed out waiting for ${what}:\n${this.text()}`);
+  async until(description: string, condition: (terminal: PseudoTerminal) => boolean): Promise<void> {
+    const deadline = performance.now() + WAIT_MS_MAX;
+    while (!condition(this)) {
+      if (performance.now() > deadline) throw new Error(`timed out waiting for ${description}:\n${this.text()}`);
       await new Promise((resolve) => setTimeout(resolve, 15));
     }
   }
 
   /** Waits until the screen holds a text. */
-  shows(text: string): Promise<void> {
+  waitForText(text: string): Promise<void> {
     return this.until(`"${text}"`, () => this.text().includes(text));
   }
 

@@ -16,7 +16,7 @@ export function addressOf(id: string): string {
 }
 
 /** State of a replica; what is not given is that of a quiet follower of n1 in term 7. */
-export function group(change: Partial<GroupState> = {}): GroupState {
+export function groupState(overrides: Partial<GroupState> = {}): GroupState {
   return {
     role: 'follower',
     term: 7,
@@ -35,19 +35,23 @@ export function group(change: Partial<GroupState> = {}): GroupState {
     voters: IDS,
     learners: [],
     aim: null,
-    ...change,
+    ...overrides,
   };
 }
 
 /** State of a replica that leads, all others having everything. */
-export function leading(id: string, change: Partial<GroupState> = {}): GroupState {
-  const commit = change.commit ?? 1042;
-  const match = Object.fromEntries(IDS.map((each) => [each, commit]));
-  return group({ role: 'leader', leader: id, match, ...change });
+export function leaderState(id: string, overrides: Partial<GroupState> = {}): GroupState {
+  const commit = overrides.commit ?? 1042;
+  const match = Object.fromEntries(IDS.map((item) => [item, commit]));
+  return groupState({ role: 'leader', leader: id, match, ...overrides });
 }
 
 /** The whole state of a node, as news. */
-export function status(id: string, groups: Record<string, GroupState>, change: Partial<NodeState> = {}): Observation {
+export function statusEvent(
+  id: string,
+  groups: Record<string, GroupState>,
+  overrides: Partial<NodeState> = {},
+): Observation {
   const state: NodeState = {
     node: id,
     cluster: 'demo',
@@ -55,8 +59,8 @@ export function status(id: string, groups: Record<string, GroupState>, change: P
     pid: 41_230 + Number(id.slice(1)),
     version: '0.1.0',
     started_ms: 723_000,
-    leads: Object.values(groups).filter((each) => each.role === 'leader').length,
-    members: IDS.map((each) => ({ id: each, address: addressOf(each), connected: true, leaving: false })),
+    leads: Object.values(groups).filter((item) => item.role === 'leader').length,
+    members: IDS.map((item) => ({ id: item, address: addressOf(item), connected: true, leaving: false })),
     shards: 1,
     groups,
     sessions: 2,
@@ -64,45 +68,49 @@ export function status(id: string, groups: Record<string, GroupState>, change: P
     space: 'ok',
     bytes: { log: 1_234_567, base: 98_304 },
     repair: null,
-    ...change,
+    ...overrides,
   };
   return { kind: 'status', node: id, whole: true, state };
 }
 
 /** News that the connection to a node is up or down. */
-export function up(id: string): Observation {
+export function upEvent(id: string): Observation {
   return { kind: 'up', node: id, address: addressOf(id) };
 }
-export function down(id: string, reason: string): Observation {
+export function downEvent(id: string, reason: string): Observation {
   return { kind: 'down', node: id, address: addressOf(id), reason };
 }
 
 /** The news of three healthy nodes, n1 leading both groups, and doing most of the work. */
-export function healthy(commit = 1042): Observation[] {
+export function healthyEvents(commit = 1042): Observation[] {
   const s0 = { commit, applied: commit, last: commit };
   return [
-    ...IDS.map(up),
-    status('n1', { c: leading('n1', { term: 3, commit: 17 }), s0: leading('n1', s0) }, { served: commit }),
+    ...IDS.map(upEvent),
+    statusEvent('n1', { c: leaderState('n1', { term: 3, commit: 17 }), s0: leaderState('n1', s0) }, { served: commit }),
     ...['n2', 'n3'].map((id) =>
-      status(id, { c: group({ term: 3, commit: 17, applied: 17 }), s0: group(s0) }, { served: commit / 4 }),
+      statusEvent(
+        id,
+        { c: groupState({ term: 3, commit: 17, applied: 17 }), s0: groupState(s0) },
+        { served: commit / 4 },
+      ),
     ),
   ];
 }
 
 /** A local node as its keeper tells it. */
-export function local(id: string, state: ProcessState = 'running'): LocalNode {
+export function localNode(id: string, state: ProcessState = 'running'): LocalNode {
   const pid = state === 'running' || state === 'paused' ? 41_230 + Number(id.slice(1)) : null;
   return { id, address: addressOf(id), data: `/tmp/${id}`, state, pid, reason: '' };
 }
 
 /** A reply that went well. */
-export function reply(command: string, result: unknown, change: Partial<Reply> = {}): Reply {
-  const proof = { node: 'n1', group: 's0', term: 7, index: 1043, ms: 2.1 };
-  return { command, ok: true, result, error: null, ...proof, ...understood(command), ...change };
+export function okReply(command: string, result: unknown, overrides: Partial<Reply> = {}): Reply {
+  const metadata = { node: 'n1', group: 's0', term: 7, index: 1043, ms: 2.1 };
+  return { command, ok: true, result, error: null, ...metadata, ...parsedField(command), ...overrides };
 }
 
 /** What a reply carries of its line besides the text: the command, if it is one. */
-export function understood(line: string): Pick<Reply, 'parsed'> {
+export function parsedField(line: string): Pick<Reply, 'parsed'> {
   try {
     return { parsed: parseCommand(line) };
   } catch {
@@ -111,15 +119,15 @@ export function understood(line: string): Pick<Reply, 'parsed'> {
 }
 
 /** A reply that is an error of the catalogue. */
-export function failure(command: string, code: ErrorCode, message?: string): Reply {
+export function errorReply(command: string, code: ErrorCode, message?: string): Reply {
   const { definite, meaning } = CODES[code];
   const hint = cliHint({ code, ...CODES[code] });
   const error = { code, message: message ?? meaning, definite, hint, details: {} };
-  const proof = { node: null, group: null, term: null, index: null, ms: null };
-  return { command, ok: false, result: null, error, ...proof, ...understood(command) };
+  const metadata = { node: null, group: null, term: null, index: null, ms: null };
+  return { command, ok: false, result: null, error, ...metadata, ...parsedField(command) };
 }
 
-const WORDS: readonly CompletionCandidate[] = [
+const COMMANDS: readonly CompletionCandidate[] = [
   { text: 'dequeue', help: 'take the first message' },
   { text: 'enqueue', help: 'put a value into the queue' },
   { text: 'exit', help: 'leave' },
@@ -136,12 +144,12 @@ const SIGNATURES: Readonly<Record<string, string>> = {
 };
 
 /** A language of six words. */
-export const grammar: PromptGrammar = {
+export const fakeGrammar: PromptGrammar = {
   complete(line, cursor, names) {
     const typed = line.slice(0, cursor);
     const from = typed.lastIndexOf(' ') + 1;
-    const all = from === 0 ? WORDS : names.nodes.map((text) => ({ text, help: 'node' }));
-    return { from, candidates: all.filter((each) => each.text.startsWith(typed.slice(from))) };
+    const all = from === 0 ? COMMANDS : names.nodes.map((text) => ({ text, help: 'node' }));
+    return { from, candidates: all.filter((item) => item.text.startsWith(typed.slice(from))) };
   },
   hint: (line) => SIGNATURES[/^\w*/.exec(line)?.[0] ?? ''] ?? '',
 };

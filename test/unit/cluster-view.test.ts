@@ -8,7 +8,7 @@ import { isLive, UNRESPONSIVE_AFTER_MS } from '../../tui/session/selectors.js';
 import { createTheme } from '../../tui/view/look.js';
 import { describeNode } from '../../tui/view/node-words.js';
 import { QUEUE_PANEL } from '../../tui/view/queue-panel.js';
-import { addressOf, down, group, leading, status, up } from '../terminal/screen-world.js';
+import { addressOf, downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { Watched, watched } from './watched-screen.js';
 
 describe('cluster state in the TUI', () => {
@@ -23,7 +23,7 @@ describe('cluster state in the TUI', () => {
       kind: 'status',
       node: 'n2',
       whole: false,
-      state: { clients: 9, groups: { s0: group({ commit: 1050 }) } },
+      state: { clients: 9, groups: { s0: groupState({ commit: 1050 }) } },
     });
     const { told, groups } = screen.node('n2');
     expect([told.clients, told.sessions]).to.deep.equal([9, 2]);
@@ -31,7 +31,7 @@ describe('cluster state in the TUI', () => {
   });
 
   it('shows a member as connecting if only other nodes have reported it', () => {
-    const screen = new Watched().tell(up('n1'), status('n1', { s0: leading('n1') }));
+    const screen = new Watched().tell(upEvent('n1'), statusEvent('n1', { s0: leaderState('n1') }));
     expect(screen.condition('n3')).to.equal('connecting');
     expect(screen.node('n3').address).to.equal(addressOf('n3'));
   });
@@ -62,40 +62,44 @@ describe('cluster state in the TUI', () => {
     const look = createTheme({ ascii: false, colour: false });
     const screen = watched().pass(1000);
     const missing = () => describeNode(screen.state, screen.node('n3'), look).missingEntries;
-    const behind = { ...group({ commit: 1045 }) };
-    screen.tell(status('n1', { s0: leading('n1', { commit: 1050 }) }), status('n3', { s0: behind }));
+    const behind = { ...groupState({ commit: 1045 }) };
+    screen.tell(statusEvent('n1', { s0: leaderState('n1', { commit: 1050 }) }), statusEvent('n3', { s0: behind }));
     expect(missing()).to.equal(0);
     expect([screen.pass(1000) && missing(), screen.pass(1000) && missing()]).to.deep.equal([0, 5]);
   });
 
   it('marks the values of a down node as stale since the time it went down', () => {
-    const screen = watched().tell(down('n3', 'ECONNRESET')).pass(3200);
+    const screen = watched().tell(downEvent('n3', 'ECONNRESET')).pass(3200);
     expect(screen.condition('n3')).to.equal('down');
     expect(screen.stale('n3')).to.equal(3200);
     expect(screen.stale('n1')).to.equal(null);
   });
 
   it('keeps the start time of an outage across failed reconnects', () => {
-    const screen = watched().tell(down('n3', 'ECONNRESET')).pass(2000).tell(down('n3', 'ECONNREFUSED')).pass(1000);
+    const screen = watched()
+      .tell(downEvent('n3', 'ECONNRESET'))
+      .pass(2000)
+      .tell(downEvent('n3', 'ECONNREFUSED'))
+      .pass(1000);
     expect(screen.stale('n3')).to.equal(3000);
     expect(screen.node('n3').reason).to.equal('ECONNREFUSED');
-    expect(screen.tell(up('n3')).stale('n3'), 'stale until the node sends a status').to.equal(3000);
-    expect(screen.tell(status('n3', { s0: group() })).stale('n3')).to.equal(null);
+    expect(screen.tell(upEvent('n3')).stale('n3'), 'stale until the node sends a status').to.equal(3000);
+    expect(screen.tell(statusEvent('n3', { s0: groupState() })).stale('n3')).to.equal(null);
   });
 
   it('shows a node as connecting, not down, if it refuses connections right after its start', () => {
-    const screen = new Watched().processes(['n1', 'starting']).tell(down('n1', 'ECONNREFUSED')).processes(['n1']);
-    expect(screen.tell(down('n1', 'ECONNREFUSED')).condition('n1')).to.equal('connecting');
-    screen.pass(1000).tell(down('n1', 'ECONNREFUSED'));
+    const screen = new Watched().processes(['n1', 'starting']).tell(downEvent('n1', 'ECONNREFUSED')).processes(['n1']);
+    expect(screen.tell(downEvent('n1', 'ECONNREFUSED')).condition('n1')).to.equal('connecting');
+    screen.pass(1000).tell(downEvent('n1', 'ECONNREFUSED'));
     expect(screen.condition('n1')).to.equal('down');
   });
 
   it('shows a restarted node as connecting until it sends a new status', () => {
-    const screen = watched().processes(['n1'], ['n2'], ['n3', 'killed']).tell(down('n3', 'ECONNRESET')).pass(5000);
+    const screen = watched().processes(['n1'], ['n2'], ['n3', 'killed']).tell(downEvent('n3', 'ECONNRESET')).pass(5000);
     expect(screen.processes(['n1'], ['n2'], ['n3']).condition('n3')).to.equal('connecting');
-    screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(UNRESPONSIVE_AFTER_MS);
-    expect(screen.tell(up('n3')).condition('n3'), 'the last status is stale').to.equal('connecting');
-    expect(screen.tell(status('n3', { s0: group() })).condition('n3')).to.equal('follower');
+    screen.tell(statusEvent('n1', { s0: leaderState('n1', { commit: 1100 }) })).pass(UNRESPONSIVE_AFTER_MS);
+    expect(screen.tell(upEvent('n3')).condition('n3'), 'the last status is stale').to.equal('connecting');
+    expect(screen.tell(statusEvent('n3', { s0: groupState() })).condition('n3')).to.equal('follower');
   });
 
   it('marks a paused process as stale although its connection is open', () => {
@@ -106,18 +110,18 @@ describe('cluster state in the TUI', () => {
   it('marks a node as silent if the others advance without it, but not in an idle cluster', () => {
     const screen = watched().pass(UNRESPONSIVE_AFTER_MS * 5);
     expect(screen.condition('n3')).to.equal('follower');
-    screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(UNRESPONSIVE_AFTER_MS - 100);
+    screen.tell(statusEvent('n1', { s0: leaderState('n1', { commit: 1100 }) })).pass(UNRESPONSIVE_AFTER_MS - 100);
     expect(screen.condition('n3')).to.equal('follower');
     screen.pass(100);
     expect([screen.condition('n3'), isLive(screen.state, screen.node('n3'))]).to.deep.equal(['silent', false]);
   });
 
   it('does not mark a lagging node as silent while it still sends its status', () => {
-    const screen = watched().tell(status('n1', { s0: leading('n1', { commit: 9000 }) }));
+    const screen = watched().tell(statusEvent('n1', { s0: leaderState('n1', { commit: 9000 }) }));
     for (let commit = 1043; commit < 1053; commit++) {
       screen
         .pass(UNRESPONSIVE_AFTER_MS / 2)
-        .tell({ kind: 'status', node: 'n3', whole: false, state: { groups: { s0: group({ commit }) } } });
+        .tell({ kind: 'status', node: 'n3', whole: false, state: { groups: { s0: groupState({ commit }) } } });
     }
     expect(screen.condition('n3')).to.equal('follower');
   });
@@ -130,7 +134,7 @@ describe('cluster state in the TUI', () => {
   });
 
   it('counts a voter as alive if the TUI cannot reach it but the other nodes can', () => {
-    const screen = watched().tell(down('n3', 'ETIMEDOUT'));
+    const screen = watched().tell(downEvent('n3', 'ETIMEDOUT'));
     expect(selectSafety(screen.state)).to.include({ level: 'safe', alive: 3 });
     const members = ['n1', 'n2', 'n3'].map((id) => ({
       id,
@@ -145,8 +149,8 @@ describe('cluster state in the TUI', () => {
   it('stops counting a voter that still has no leader two seconds after another node leads', () => {
     const strayed = (since_ms: number) =>
       watched()
-        .tell(status('n1', { s0: leading('n1', { since_ms }) }))
-        .tell(status('n3', { s0: group({ leader: '' }) }));
+        .tell(statusEvent('n1', { s0: leaderState('n1', { since_ms }) }))
+        .tell(statusEvent('n3', { s0: groupState({ leader: '' }) }));
     for (const since_ms of [100, 60_000]) {
       const screen = strayed(since_ms);
       const standing = (ms: number) => selectSafety(screen.pass(ms).state).level;
@@ -165,9 +169,9 @@ describe('cluster state in the TUI', () => {
     const line = () =>
       describeNode(screen.state, screen.node('n3'), createTheme({ ascii: false, colour: false })).description;
     expect(line()).to.equal('following n1 for 4m 12s');
-    screen.tell(status('n3', { s0: group({ term: 8, leader: 'n2' }) }));
+    screen.tell(statusEvent('n3', { s0: groupState({ term: 8, leader: 'n2' }) }));
     expect(line(), 'n2 has not reported itself as leader').to.equal('following n2');
-    screen.tell(down('n2', 'ECONNRESET'));
+    screen.tell(downEvent('n2', 'ECONNRESET'));
     expect(line()).to.equal('its leader n2 is unreachable');
   });
 
@@ -197,7 +201,7 @@ describe('cluster state in the TUI', () => {
     expect(ready(), 'no message can be delivered without a leader').to.deep.equal([7]);
     screen.pass(60_000);
     expect(ready()).to.deep.equal([7]);
-    screen.tell(status('n2', { s0: leading('n2', { term: 8 }) }));
+    screen.tell(statusEvent('n2', { s0: leaderState('n2', { term: 8 }) }));
     expect(ready(), 'the new leader reports no queues').to.deep.equal([]);
   });
 
@@ -206,13 +210,13 @@ describe('cluster state in the TUI', () => {
     const look = createTheme({ ascii: false, colour: false });
     const taken = (id: string) => describeNode(screen.state, screen.node(id), look).failoverTexts[0];
     const led = (by: string, other: string, term: number) => [
-      status(by, { c: leading(by, { term }), s0: leading(by, { term }) }),
-      status(other, { c: group({ term, leader: by }), s0: group({ term, leader: by }) }),
+      statusEvent(by, { c: leaderState(by, { term }), s0: leaderState(by, { term }) }),
+      statusEvent(other, { c: groupState({ term, leader: by }), s0: groupState({ term, leader: by }) }),
     ];
-    screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', 'ECONNRESET'), ...led('n2', 'n3', 8));
+    screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(downEvent('n1', 'ECONNRESET'), ...led('n2', 'n3', 8));
     expect(taken('n1')).to.equal('n2 took over: no data lost');
-    screen.processes(['n1', 'killed'], ['n2', 'killed'], ['n3']).tell(down('n2', 'ECONNRESET'));
-    screen.processes(['n1'], ['n2', 'killed'], ['n3']).tell(up('n1'), ...led('n3', 'n1', 9));
+    screen.processes(['n1', 'killed'], ['n2', 'killed'], ['n3']).tell(downEvent('n2', 'ECONNRESET'));
+    screen.processes(['n1'], ['n2', 'killed'], ['n3']).tell(upEvent('n1'), ...led('n3', 'n1', 9));
     expect(taken('n2')).to.equal('n3 took over');
     screen.pass(30_000).tell(...led('n3', 'n1', 9));
     expect(taken('n2'), 'the text does not change over time').to.equal('n3 took over');

@@ -1,7 +1,7 @@
 /** The feed of events: a sentence for each cause, which grows with what follows from it. */
 import { expect } from 'chai';
 import type { GroupState, LockClient } from '../../protocol/node-state.js';
-import { down, group, leading, status, up } from '../terminal/screen-world.js';
+import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { Watched, watched } from './watched-screen.js';
 
 /** A healthy cluster some time after its start, and what happens from then on. */
@@ -13,8 +13,8 @@ function later(): { screen: Watched; news: () => string[] } {
 
 /** n2 leads both groups, since just now. */
 const led = (since_ms = 0) => [
-  status('n2', { c: leading('n2', { term: 4, since_ms }), s0: leading('n2', { term: 8, since_ms }) }),
-  status('n3', { c: group({ term: 4, leader: 'n2' }), s0: group({ term: 8, leader: 'n2' }) }),
+  statusEvent('n2', { c: leaderState('n2', { term: 4, since_ms }), s0: leaderState('n2', { term: 8, since_ms }) }),
+  statusEvent('n3', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }),
 ];
 
 describe('TUI event log', () => {
@@ -28,8 +28,8 @@ describe('TUI event log', () => {
       const s0 = { commit, applied: commit, last: commit };
       const tell = (node: string, replica: GroupState) =>
         screen.tell({ kind: 'status', node, whole: false, state: { groups: { s0: replica } } });
-      tell('n1', leading('n1', s0));
-      tell('n2', group(s0));
+      tell('n1', leaderState('n1', s0));
+      tell('n2', groupState(s0));
       screen.clock.advance(100);
       if (commit % 10 === 0) screen.store.dispatch({ kind: 'tick' });
     }
@@ -39,7 +39,7 @@ describe('TUI event log', () => {
 
   it('logs a killed node in one line, and updates it with the new leader and the failover time', () => {
     const { screen, news } = later();
-    screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', 'ECONNRESET'));
+    screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(downEvent('n1', 'ECONNRESET'));
     expect(news()).to.deep.equal(['n1 was killed. Electing new leaders for its 2 groups']);
     screen.pass(340).tell(...led(10));
     expect(news()).to.deep.equal(['n1 was killed. n2 took over its 2 groups within 0.4s']);
@@ -52,15 +52,15 @@ describe('TUI event log', () => {
   it('logs a restarted node, and how long it took to catch up', () => {
     const { screen, news } = later();
     screen.processes(['n1'], ['n2'], ['n3', 'killed']).pass(3000);
-    const [n1, n2] = [leading('n1', { commit: 9000 }), group({ commit: 9000 })];
+    const [n1, n2] = [leaderState('n1', { commit: 9000 }), groupState({ commit: 9000 })];
     screen
-      .tell(status('n1', { s0: n1 }), status('n2', { s0: n2 }))
+      .tell(statusEvent('n1', { s0: n1 }), statusEvent('n2', { s0: n2 }))
       .pass(1000)
       .pass(1000);
     screen.processes(['n1'], ['n2'], ['n3', 'starting']).processes(['n1'], ['n2'], ['n3']);
-    screen.tell(up('n3'), status('n3', { s0: group({ commit: 2000 }) })).pass(100);
+    screen.tell(upEvent('n3'), statusEvent('n3', { s0: groupState({ commit: 2000 }) })).pass(100);
     expect(news()).to.deep.equal(['n3 was killed', 'n3 is back and catching up']);
-    screen.pass(1100).tell(status('n3', { s0: group({ commit: 9000 }) }));
+    screen.pass(1100).tell(statusEvent('n3', { s0: groupState({ commit: 9000 }) }));
     expect(news()).to.deep.equal(['n3 was killed', 'n3 is back and caught up within 1.3s']);
   });
 
@@ -72,7 +72,7 @@ describe('TUI event log', () => {
 
   it('logs why a node is unreachable, and that a node failed to start', () => {
     const screen = watched().pass(1000);
-    screen.tell(down('n3', 'ECONNRESET'), down('n3', 'ECONNREFUSED'));
+    screen.tell(downEvent('n3', 'ECONNRESET'), downEvent('n3', 'ECONNREFUSED'));
     expect(screen.feed(1)).to.deep.equal(['n3 is unreachable (ECONNRESET)']);
     expect(new Watched().processes(['n1', 'starting']).processes(['n1', 'failed']).feed()).to.deep.equal([
       'n1 failed to start: process exited unexpectedly',
@@ -81,10 +81,12 @@ describe('TUI event log', () => {
 
   it('logs leader changes in a healthy cluster, and merges changes that are close in time', () => {
     const { screen, news } = later();
-    screen.tell(status('n1', { c: group({ term: 4, leader: 'n2' }), s0: leading('n1') }));
-    screen.tell(status('n2', { c: leading('n2', { term: 4 }), s0: group() }));
+    screen.tell(statusEvent('n1', { c: groupState({ term: 4, leader: 'n2' }), s0: leaderState('n1') }));
+    screen.tell(statusEvent('n2', { c: leaderState('n2', { term: 4 }), s0: groupState() }));
     expect(news()).to.deep.equal(['n2 took over c']);
-    screen.pass(500).tell(status('n1', { c: group({ term: 4, leader: 'n2' }), s0: group({ term: 8, leader: 'n2' }) }));
+    screen
+      .pass(500)
+      .tell(statusEvent('n1', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }));
     screen.tell(...led().slice(0, 1));
     expect(news()).to.deep.equal(['n2 took over 2 groups']);
   });
@@ -92,25 +94,26 @@ describe('TUI event log', () => {
   it('logs a node with corrupt data, the peer that it waits for, and when it can vote again', () => {
     const { screen, news } = later();
     const damaged = [{ part: 'log', aside: 'log.damaged-1' }] as const;
-    const broken = { c: group({ term: 3, repairing: true }), s0: group({ repairing: true }) };
+    const broken = { c: groupState({ term: 3, repairing: true }), s0: groupState({ repairing: true }) };
     const found = 'n3 has corrupt data and cannot vote until it has resynced: log quarantined as log.damaged-1';
-    screen.tell(status('n3', broken, { repair: { unheard: ['n2'], damaged } }));
+    screen.tell(statusEvent('n3', broken, { repair: { unheard: ['n2'], damaged } }));
     expect(screen.condition('n3')).to.equal('repairing');
     expect(news()).to.deep.equal([`${found}; waiting for n2`]);
-    screen.tell(status('n3', broken, { repair: { unheard: [], damaged } }));
-    screen.tell(status('n3', { c: group({ term: 3 }), s0: group() }));
+    screen.tell(statusEvent('n3', broken, { repair: { unheard: [], damaged } }));
+    screen.tell(statusEvent('n3', { c: groupState({ term: 3 }), s0: groupState() }));
     expect(news()).to.deep.equal([found, 'n3 has resynced and can vote again']);
   });
 
   it('logs once that a lagging node installed a snapshot, with its size and duration', () => {
     const { screen, news } = later();
-    screen.tell(status('n3', { s0: group({ installing: true }) }));
+    screen.tell(statusEvent('n3', { s0: groupState({ installing: true }) }));
     expect(screen.condition('n3')).to.equal('installing');
     expect(news()).to.deep.equal(['n3 is far behind and is receiving a snapshot of 1 group']);
     const installed = { index: 8881, bytes: 1_234_567, ms: 412 };
-    for (let times = 0; times < 2; times++) screen.tell(status('n3', { s0: group({ installed }) })).pass(4000);
+    for (let times = 0; times < 2; times++)
+      screen.tell(statusEvent('n3', { s0: groupState({ installed }) })).pass(4000);
     expect(news()).to.deep.equal(['n3 was far behind and installed a snapshot of 1 group: 1.2 MB in 0.4s']);
-    const first = new Watched().tell(up('n3'), status('n3', { s0: group({ installed }) }));
+    const first = new Watched().tell(upEvent('n3'), statusEvent('n3', { s0: groupState({ installed }) }));
     expect(first.feed(), 'a snapshot that completed before the TUI started is not logged').to.deep.equal([]);
   });
 

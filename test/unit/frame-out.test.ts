@@ -148,7 +148,7 @@ describe('terminal frame painting', () => {
     out.close();
     out.write('x');
     clock.advance(100);
-    expect([terminal.writes, clock.waiting, terminal.listenerCount('resize')]).to.deep.equal([[], 0, 0]);
+    expect([terminal.writes, clock.pendingTimers, terminal.listenerCount('resize')]).to.deep.equal([[], 0, 0]);
   });
 
   it('leaves exactly the last frame on the screen after any sequence of frames', async () => {

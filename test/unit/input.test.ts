@@ -10,7 +10,7 @@ import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../tui/s
 import { ReducerStore } from '../../tui/session/store.js';
 import { KeyReader } from '../../tui/terminal/keys.js';
 import { FakeClock } from '../terminal/fake-clock.js';
-import { failure, grammar, leading, reply, status, up } from '../terminal/screen-world.js';
+import { errorReply, fakeGrammar, leaderState, okReply, statusEvent, upEvent } from '../terminal/screen-world.js';
 
 const [ENTER, TAB, UP, DOWN, ESC] = ['\r', '\t', '\u001b[A', '\u001b[B', '\u001b'];
 const [CTRL_A, CTRL_C, CTRL_D, CTRL_O, CTRL_R, CTRL_U, BACKSPACE] = [
@@ -46,7 +46,7 @@ class Typist {
   constructor(history: readonly string[] = []) {
     const context: ScreenContext = {
       title: 'demo',
-      grammar,
+      grammar: fakeGrammar,
       history: { load: async () => [], add: (line) => this.remembered.push(line) },
       view: { use: 'auto', focus: 'auto', onChange: () => () => {} },
       options: { ascii: false, readonly: false },
@@ -111,10 +111,10 @@ class Typist {
 
   #execute(line: string, signal: AbortSignal): Promise<Reply> {
     this.ran.push(line);
-    if (!line.startsWith('wait')) return Promise.resolve(reply(line, line === 'dequeue' ? 'a b' : 41));
+    if (!line.startsWith('wait')) return Promise.resolve(okReply(line, line === 'dequeue' ? 'a b' : 41));
     return new Promise((resolve) => {
-      this.#finish.push(() => resolve(reply(line, 41)));
-      signal.addEventListener('abort', () => resolve(failure(line, 'CANCELLED')), { once: true });
+      this.#finish.push(() => resolve(okReply(line, 41)));
+      signal.addEventListener('abort', () => resolve(errorReply(line, 'CANCELLED')), { once: true });
     });
   }
 }
@@ -290,7 +290,7 @@ describe('quitting the TUI', () => {
     const typist = new Typist();
     typist.stops = ['n1', 'n2', 'n3'];
     const connected = (clients: number) => {
-      const news = [up('n1'), status('n1', { s0: leading('n1') }, { clients })];
+      const news = [upEvent('n1'), statusEvent('n1', { s0: leaderState('n1') }, { clients })];
       for (const each of news) typist.store.dispatch({ kind: 'observation', news: each });
     };
     connected(3);

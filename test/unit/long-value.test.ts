@@ -8,14 +8,14 @@ import { computeLayout } from '../../tui/view/layout.js';
 import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
-import { reply } from '../terminal/screen-world.js';
+import { okReply } from '../terminal/screen-world.js';
 import { watched } from './watched-screen.js';
 
 const look = createTheme({ ascii: false, colour: false });
 const WIDTH = 100;
 
 function shown(value: unknown): string[] {
-  const rows = replyRows(reply('dequeue', value, { ms: 2 }), WIDTH, look);
+  const rows = replyRows(okReply('dequeue', value, { ms: 2 }), WIDTH, look);
   return rows.map((row) => rowText(row, look));
 }
 

@@ -7,12 +7,12 @@ import type { OutputEntry } from '../../tui/session/state.js';
 import { createTheme } from '../../tui/view/look.js';
 import { outputRows, replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
-import { reply, understood } from '../terminal/screen-world.js';
+import { okReply, parsedField } from '../terminal/screen-world.js';
 
 const look = createTheme({ ascii: false, colour: false });
 
 function shown(command: string, result: unknown, width: number): string[] {
-  return replyRows(reply(command, result, { ms: 2 }), width, look).map((row) => rowText(row, look));
+  return replyRows(okReply(command, result, { ms: 2 }), width, look).map((row) => rowText(row, look));
 }
 
 const QUEUE = {
@@ -64,7 +64,7 @@ describe('TUI output of a reply', () => {
   it('shows a cancelled command as an error only if it may have taken effect', () => {
     const rows = (command: string, definite: boolean) => {
       const error = new ConcordError('CANCELLED', undefined, { definite });
-      const given = { ...errorReply(command, error, null), ...understood(command) };
+      const given = { ...errorReply(command, error, null), ...parsedField(command) };
       return replyRows(given, 60, look).map((row) => rowText(row, look));
     };
     expect(rows('size', true)).to.deep.equal(['    cancelled']);

@@ -3,11 +3,11 @@ import { expect } from 'chai';
 import { complete } from '../../tui/grammar/complete.js';
 import { findUnsettledReceipts } from '../../tui/session/receipts.js';
 import type { OutputEntry } from '../../tui/session/state.js';
-import { reply } from '../terminal/screen-world.js';
+import { okReply } from '../terminal/screen-world.js';
 
 /** The output after these commands, each with what it answered. */
 const output = (...ran: [command: string, result: unknown][]) =>
-  ran.map(([line, result], id): OutputEntry => ({ form: 'done', id, line, reply: reply(line, result), weight: 0 }));
+  ran.map(([line, result], id): OutputEntry => ({ form: 'done', id, line, reply: okReply(line, result), weight: 0 }));
 
 const [first, second, third] = ['s7.jobs.1.1', 's7.jobs.2.1', 's7.jobs.3.1'].map((receipt) => ({ receipt }));
 

@@ -7,7 +7,7 @@ import { buildRecording, type Recording } from '../../tui/session/recording.js';
 import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
 import { displayedState, timeAfterStep } from '../../tui/session/shown.js';
 import { pickRecordedState, type ScreenState } from '../../tui/session/state.js';
-import { down, group, leading, reply, status } from '../terminal/screen-world.js';
+import { downEvent, groupState, leaderState, okReply, statusEvent } from '../terminal/screen-world.js';
 import { type Watched, watched } from './watched-screen.js';
 
 /** Half a minute in which n1 is killed, n2 takes over, and a person looks something up. */
@@ -20,15 +20,18 @@ function story(): { screen: Watched; shown: Map<number, ScreenState> } {
     shown.set(screen.clock.now(), screen.state);
   };
   for (let second = 0; second < 12; second++) pass(1000);
-  screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', 'ECONNRESET'));
+  screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(downEvent('n1', 'ECONNRESET'));
   pass(340);
   screen.tell(
-    status('n2', { c: leading('n2', { term: 4, since_ms: 10 }), s0: leading('n2', { term: 8, since_ms: 10 }) }),
-    status('n3', { c: group({ term: 4, leader: 'n2' }), s0: group({ term: 8, leader: 'n2' }) }),
+    statusEvent('n2', {
+      c: leaderState('n2', { term: 4, since_ms: 10 }),
+      s0: leaderState('n2', { term: 8, since_ms: 10 }),
+    }),
+    statusEvent('n3', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }),
   );
   pass(700);
   const id = screen.state.nextId;
-  const answer = reply('read photo', Buffer.from([0, 255, 27]));
+  const answer = okReply('read photo', Buffer.from([0, 255, 27]));
   for (const change of [
     { do: 'queued', id, line: 'read photo' },
     { do: 'started', id },
@@ -142,7 +145,7 @@ describe('TUI recording', () => {
           commits[nth] = commit;
           const leader = `n${1 + (nth % 3)}`;
           const state = { commit, applied: commit, last: commit + random(5), since_ms: 1000 * push };
-          return [id, node === leader ? leading(node, state) : group({ ...state, leader })] as const;
+          return [id, node === leader ? leaderState(node, state) : groupState({ ...state, leader })] as const;
         });
         screen.tell({
           kind: 'status',
@@ -182,10 +185,10 @@ describe('TUI recording', () => {
     const tell = (node: string, state: GroupState) =>
       screen.tell({ kind: 'status', node, whole: false, state: { groups: { s0: state } } });
     screen.pass(1000);
-    tell('n1', leading('n1', replica));
+    tell('n1', leaderState('n1', replica));
     screen.pass(1000);
-    tell('n2', group(replica));
-    tell('n3', group(replica));
+    tell('n2', groupState(replica));
+    tell('n3', groupState(replica));
     screen.pass(1000);
     const rows = [1042, 1043, 1044].map((index) => ({ index, term: 7, on: ['n1', 'n2', 'n3'] }));
     const shownAt = (at: number) => {

@@ -13,7 +13,7 @@ import { computeTolerance } from '../../tui/session/tolerance.js';
 import { summarizeHealth } from '../../tui/session/verdict.js';
 import { formatToleranceLines } from '../../tui/words/tolerance-text.js';
 import { SimulatedTime } from '../simulation/time.js';
-import { addressOf, group, leading, status } from '../terminal/screen-world.js';
+import { addressOf, groupState, leaderState, statusEvent } from '../terminal/screen-world.js';
 import { HOST, PEERS } from './keeping-world.js';
 import { MapGroup } from './map-words.js';
 import { code, contextOf, FakeCluster, reply, result, statusBut } from './terminal-fakes.js';
@@ -113,7 +113,7 @@ describe('failure tolerance reported by `status`', () => {
 
   function surveyOf({ shard, c = FIVE.join(' '), replicas = 3, zones = '-----', down = '' }: Scene): ClusterStatus {
     const members = FIVE.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
-    const groups = { c: group({ voters: c.split(' ') }), s0: group({ voters: shard.split(' ') }) };
+    const groups = { c: groupState({ voters: c.split(' ') }), s0: groupState({ voters: shard.split(' ') }) };
     const state = { replicas, members, groups } as unknown as NodeState;
     return {
       cluster: 'demo',
@@ -183,8 +183,8 @@ describe('failure tolerance reported by `status`', () => {
   it("matches the TUI's health summary with five replicas", () => {
     const members = FIVE.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
     const states = FIVE.map((id) => {
-      const replica = id === 'n1' ? leading(id, { voters: FIVE }) : group({ voters: FIVE });
-      return status(id, { c: replica, s0: replica }, { members });
+      const replica = id === 'n1' ? leaderState(id, { voters: FIVE }) : groupState({ voters: FIVE });
+      return statusEvent(id, { c: replica, s0: replica }, { members });
     });
     const verdict = (running: number) => {
       const processes = FIVE.map((id, i): [string, 'running' | 'killed'] => [id, i < running ? 'running' : 'killed']);

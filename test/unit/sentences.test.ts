@@ -1,7 +1,7 @@
 /** Answers as sentences: what a person is told of a command that went well. */
 import { expect } from 'chai';
 import { summarizeReply } from '../../tui/session/sentences.js';
-import { reply } from '../terminal/screen-world.js';
+import { okReply } from '../terminal/screen-world.js';
 
 const lock = { lock: 'deploy', mode: 'x', token: 8, session: 7 };
 const RM_TOLD = 'deleted img/logo.png; for 24 hours, `revert` can restore a version listed by `versions img/logo.png`';
@@ -41,19 +41,19 @@ describe('success message of a command', () => {
     ['use auto', { node: 'auto' }, 'commands now go to the current leader'],
   ] as const) {
     it(`formats the result of \`${line}\` as "${told}"`, () => {
-      expect(summarizeReply(reply(line, result))).to.equal(told);
+      expect(summarizeReply(okReply(line, result))).to.equal(told);
     });
   }
 
   it('reports an empty queue or a missing key', () => {
     const none = { found: false } as const;
-    expect(summarizeReply(reply('dequeue', null, none))).to.equal('queue default is empty');
-    expect(summarizeReply(reply('read city', null, none))).to.equal('key city does not exist');
+    expect(summarizeReply(okReply('dequeue', null, none))).to.equal('queue default is empty');
+    expect(summarizeReply(okReply('read city', null, none))).to.equal('key city does not exist');
   });
 
   it('is empty if the result needs no explanation or the command is unknown', () => {
-    expect(summarizeReply(reply('nodes', [{ id: 'n1' }]))).to.equal('');
-    expect(summarizeReply(reply('get notes.txt -', { size: 5, from: 'n2', text: 'hello' }))).to.equal('');
-    expect(summarizeReply(reply('no such word', 5))).to.equal('');
+    expect(summarizeReply(okReply('nodes', [{ id: 'n1' }]))).to.equal('');
+    expect(summarizeReply(okReply('get notes.txt -', { size: 5, from: 'n2', text: 'hello' }))).to.equal('');
+    expect(summarizeReply(okReply('no such word', 5))).to.equal('');
   });
 });

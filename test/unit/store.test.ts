@@ -5,7 +5,7 @@ import { SCREEN_LIMITS } from '../../tui/session/state.js';
 import { NOTIFY_INTERVAL_MS_MIN, ReducerStore } from '../../tui/session/store.js';
 import { totalRates } from '../../tui/session/work.js';
 import { FakeClock } from '../terminal/fake-clock.js';
-import { down, leading, reply, status, up } from '../terminal/screen-world.js';
+import { downEvent, leaderState, okReply, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { type Watched, watched } from './watched-screen.js';
 
 describe('screen store', () => {
@@ -52,7 +52,7 @@ describe('screen store', () => {
     store.dispatch(5, 'soon');
     store.close();
     clock.advance(1000);
-    expect([seen, clock.waiting]).to.deep.equal([[], 0]);
+    expect([seen, clock.pendingTimers]).to.deep.equal([[], 0]);
   });
 });
 
@@ -67,7 +67,7 @@ describe('limits of the screen state', () => {
         screen.tell({ kind: 'status', node: 'n3', whole: false, state: { space } });
     for (let nth = 0; nth < SCREEN_LIMITS.output_entries_max + 9; nth++)
       output(screen, { do: 'note', text: `${nth}`, tone: 'plain' });
-    for (let nth = 0; nth < 200; nth++) screen.tell(up(`x${nth}`));
+    for (let nth = 0; nth < 200; nth++) screen.tell(upEvent(`x${nth}`));
     const { feed, output: entries, nodes } = screen.state;
     expect(feed).to.have.lengthOf(SCREEN_LIMITS.feed_events_max);
     expect(entries).to.have.lengthOf(SCREEN_LIMITS.output_entries_max);
@@ -84,7 +84,7 @@ describe('limits of the screen state', () => {
       output(screen, {
         do: 'replied',
         id,
-        reply: reply('dequeue', nth < 19 ? body : [body, body, body, body, body, body]),
+        reply: okReply('dequeue', nth < 19 ? body : [body, body, body, body, body, body]),
       });
       const lines = screen.state.output.map((entry) => ('line' in entry ? entry.line : ''));
       expect(lines.length).to.be.at.most(4);
@@ -96,7 +96,7 @@ describe('limits of the screen state', () => {
   it('keeps a bounded number of request rate samples per node', () => {
     const screen = watched();
     for (let nth = 1; nth < 50; nth++)
-      screen.tell(status('n1', { s0: leading('n1') }, { served: nth * 20 })).pass(1000);
+      screen.tell(statusEvent('n1', { s0: leaderState('n1') }, { served: nth * 20 })).pass(1000);
     expect(screen.state.work['n1']?.rates).to.have.lengthOf(30);
     expect(totalRates(screen.state).at(-1)).to.equal(20);
   });
@@ -104,7 +104,7 @@ describe('limits of the screen state', () => {
   it('assigns a unique ID to every event and output entry', () => {
     const screen = watched();
     output(screen, { do: 'queued', id: screen.state.nextId, line: 'log' });
-    screen.tell(down('n3', 'gone'));
+    screen.tell(downEvent('n3', 'gone'));
     output(screen, { do: 'note', text: 'x', tone: 'plain' });
     const ids = [...screen.state.feed, ...screen.state.output].map((each) => each.id);
     expect(new Set(ids)).to.have.lengthOf(ids.length);
@@ -123,7 +123,7 @@ describe('command output on the screen', () => {
     change({ do: 'queued', id, line: 'dequeue' });
     change({ do: 'started', id });
     change({ do: 'given-up', id });
-    change({ do: 'replied', id, reply: reply('dequeue', 41) });
+    change({ do: 'replied', id, reply: okReply('dequeue', 41) });
     expect(forms).to.deep.equal(['queued', 'running', 'running', 'done']);
   });
 });

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Fault } from '../../protocol/node-state.js';
 import { summarizeHealth } from '../../tui/session/verdict.js';
-import { down, group, leading, status, up } from '../terminal/screen-world.js';
+import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { Watched, watched } from './watched-screen.js';
 
 /** As it stands on the screen. */
@@ -19,16 +19,18 @@ describe('cluster health summary', () => {
     expect(told(screen)).to.equal('AVAILABLE, any one node can fail');
     screen.processes(['n1', 'killed'], ['n2'], ['n3']);
     expect(told(screen)).to.equal('ELECTING new leaders for 2 of 2 groups');
-    screen.tell(status('n2', { c: leading('n2', { term: 4 }), s0: leading('n2', { term: 8 }) }));
+    screen.tell(statusEvent('n2', { c: leaderState('n2', { term: 4 }), s0: leaderState('n2', { term: 8 }) }));
     expect(told(screen)).to.equal('AVAILABLE, but one more failure stops it: start n1');
     screen.processes(['n1', 'killed'], ['n2'], ['n3', 'paused']);
     expect(told(screen)).to.equal('UNAVAILABLE without n1 and n3: start n1');
   });
 
   it('tolerates a brief leadership transfer, but reports an election after a second without a leader', () => {
-    const alone = group({ term: 8, leader: '' });
-    const screen = local().tell(...['n1', 'n2', 'n3'].map((id) => status(id, { c: group({ term: 3 }), s0: alone })));
-    screen.tell(status('n1', { c: leading('n1', { term: 3 }), s0: alone }));
+    const alone = groupState({ term: 8, leader: '' });
+    const screen = local().tell(
+      ...['n1', 'n2', 'n3'].map((id) => statusEvent(id, { c: groupState({ term: 3 }), s0: alone })),
+    );
+    screen.tell(statusEvent('n1', { c: leaderState('n1', { term: 3 }), s0: alone }));
     expect(told(screen)).to.equal('AVAILABLE, any one node can fail');
     expect(told(screen.pass(1000))).to.equal('ELECTING new leaders for 1 of 2 groups');
   });
@@ -37,15 +39,15 @@ describe('cluster health summary', () => {
     const screen = new Watched();
     expect(told(screen)).to.equal('CONNECTING');
     expect(told(screen.processes(['n1', 'starting'], ['n2', 'starting']))).to.equal('STARTING');
-    const alone = group({ leader: '', term: 1 });
-    screen.processes(['n1'], ['n2']).tell(up('n1'), status('n1', { c: alone, s0: alone }));
-    screen.tell(up('n2'), status('n2', { c: alone, s0: alone }));
+    const alone = groupState({ leader: '', term: 1 });
+    screen.processes(['n1'], ['n2']).tell(upEvent('n1'), statusEvent('n1', { c: alone, s0: alone }));
+    screen.tell(upEvent('n2'), statusEvent('n2', { c: alone, s0: alone }));
     expect(told(screen)).to.equal('STARTING: electing leaders');
   });
 
   it('reports a node that is isolated from its peers, even though the TUI can reach it', () => {
     const screen = local().tell(
-      status('n3', { c: group({ term: 3, leader: '', commit: 17 }), s0: group({ leader: '' }) }),
+      statusEvent('n3', { c: groupState({ term: 3, leader: '', commit: 17 }), s0: groupState({ leader: '' }) }),
     );
     screen.pass(2000);
     expect(told(screen)).to.equal('AVAILABLE, but one more failure stops it while n3 is missing');
@@ -72,12 +74,12 @@ describe('cluster health summary', () => {
       whole: false,
       state: { members, responsive: ['n2', 'n3'] },
     });
-    expect(told(screen.tell(down('n3', 'ETIMEDOUT')))).to.equal('AVAILABLE, any one node can fail');
+    expect(told(screen.tell(downEvent('n3', 'ETIMEDOUT')))).to.equal('AVAILABLE, any one node can fail');
   });
 
   it('reports the connection error if no node responds', () => {
     const screen = watched();
-    for (const id of ['n1', 'n2', 'n3']) screen.tell(down(id, 'ECONNREFUSED'));
+    for (const id of ['n1', 'n2', 'n3']) screen.tell(downEvent(id, 'ECONNREFUSED'));
     expect(told(screen)).to.equal('NO RESPONSE from any node: ECONNREFUSED');
   });
 });

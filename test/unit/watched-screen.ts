@@ -6,7 +6,7 @@ import { conditionOf, staleDuration } from '../../tui/session/selectors.js';
 import { initialScreenState, type NodeView, type ScreenState } from '../../tui/session/state.js';
 import { ReducerStore } from '../../tui/session/store.js';
 import { FakeClock } from '../terminal/fake-clock.js';
-import { healthy, local } from '../terminal/screen-world.js';
+import { healthyEvents, localNode } from '../terminal/screen-world.js';
 
 /** A screen that is told things. */
 export class Watched {
@@ -24,8 +24,8 @@ export class Watched {
     return this;
   }
 
-  processes(...states: Parameters<typeof local>[]): this {
-    this.store.dispatch({ kind: 'processes', nodes: states.map((each) => local(...each)) });
+  processes(...states: Parameters<typeof localNode>[]): this {
+    this.store.dispatch({ kind: 'processes', nodes: states.map((each) => localNode(...each)) });
     return this;
   }
 
@@ -60,4 +60,4 @@ export class Watched {
 }
 
 /** One of a healthy cluster of three. */
-export const watched = () => new Watched().tell(...healthy());
+export const watched = () => new Watched().tell(...healthyEvents());

@@ -5,7 +5,7 @@ import { renderText } from '../../tui/plain/render.js';
 import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
-import { reply } from '../terminal/screen-world.js';
+import { okReply } from '../terminal/screen-world.js';
 
 const look = createTheme({ ascii: false, colour: false });
 const secret = `resizer@concord/${'k'.repeat(43)}`;
@@ -13,7 +13,7 @@ const result = { user: 'resizer', may: 'write queue=jobs*', secrets: 1, secret }
 
 describe('`user` command', () => {
   it('shows a secret untruncated, even on a narrow screen', () => {
-    const rows = replyRows(reply('user resizer write queue=jobs*', result, { ms: 2 }), 70, look);
+    const rows = replyRows(okReply('user resizer write queue=jobs*', result, { ms: 2 }), 70, look);
     const lines = rows.map((row) => rowText(row, look).trim());
     expect(lines).to.include(secret);
     expect(parseSecret(secret)?.user).to.equal('resizer');
@@ -21,7 +21,7 @@ describe('`user` command', () => {
 
   it('prints a new secret after a colon in plain output', () => {
     const text = (of: typeof result | { secret: null }) =>
-      renderText(reply('user resizer secret', { ...result, ...of }), 'user');
+      renderText(okReply('user resizer secret', { ...result, ...of }), 'user');
     expect(text(result)).to.equal(`resizer may write queue=jobs*\nits secret, shown once: ${secret}`);
     expect(text({ secret: null })).to.equal('resizer may write queue=jobs*');
   });
