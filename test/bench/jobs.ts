@@ -3,7 +3,7 @@
  * in processor time: each job is produced, given to a worker and acknowledged, all queues by turns.
  */
 import { encode } from '../../protocol/codec.js';
-import { ANN, P, shard } from '../unit/work-shard.js';
+import { ANN, createQueueShard, PRODUCER } from '../unit/work-shard.js';
 
 const JOB_COUNT = 20_000;
 const ROUNDS = 7;
@@ -15,27 +15,27 @@ const NEW_MESSAGES = Array.from(
   () => [BODY, 0, 4, '', 0] as [Buffer, number, number, string, number],
 );
 
-type TestShard = ReturnType<typeof shard>;
+type TestShard = ReturnType<typeof createQueueShard>;
 
 /** Of each kind of queue: what is set for it, and how its jobs are produced and acknowledged. */
 const SCENARIOS: Record<string, (jobs: TestShard) => void> = {
   plain: (jobs) => runJobs(jobs),
   'plain, while another queue retains events': (jobs) => {
-    jobs.ask(P, 'queue.keep', [3_600_000], 'others');
-    jobs.ask(P, 'queue.rate', [100_000], 'others');
+    jobs.ask(PRODUCER, 'queue.keep', [3_600_000], 'others');
+    jobs.ask(PRODUCER, 'queue.rate', [100_000], 'others');
     runJobs(jobs);
   },
   'events retained': (jobs) => {
-    jobs.ask(P, 'queue.keep', [3_600_000]);
+    jobs.ask(PRODUCER, 'queue.keep', [3_600_000]);
     runJobs(jobs);
   },
   'events and results retained': (jobs) => {
-    jobs.ask(P, 'queue.keep', [3_600_000]);
+    jobs.ask(PRODUCER, 'queue.keep', [3_600_000]);
     runJobs(jobs, 'results');
   },
   'with limits that are never reached': (jobs) => {
-    jobs.ask(P, 'queue.rate', [100_000]);
-    jobs.ask(P, 'queue.set', [10_000, null, null, null, null]);
+    jobs.ask(PRODUCER, 'queue.rate', [100_000]);
+    jobs.ask(PRODUCER, 'queue.set', [10_000, null, null, null, null]);
     runJobs(jobs);
   },
   'one message group per job': (jobs) => runJobs(jobs, 'groups'),
@@ -44,9 +44,9 @@ const SCENARIOS: Record<string, (jobs: TestShard) => void> = {
 function runJobs(jobs: TestShard, mode: 'plain' | 'results' | 'groups' = 'plain'): void {
   for (let done = 0; done < JOB_COUNT; done += BATCH_SIZE) {
     if (mode === 'groups')
-      for (const [i, message] of NEW_MESSAGES.entries()) jobs.ask(P, 'queue.line', [`${i}`, [message]]);
-    else jobs.ask(P, 'queue.produce', [NEW_MESSAGES, 0]);
-    const deliveries = jobs.given(ANN, BATCH_SIZE) as [id: number, body: unknown, delivery: number][];
+      for (const [i, message] of NEW_MESSAGES.entries()) jobs.ask(PRODUCER, 'queue.line', [`${i}`, [message]]);
+    else jobs.ask(PRODUCER, 'queue.produce', [NEW_MESSAGES, 0]);
+    const deliveries = jobs.consumeUnconfirmed(ANN, BATCH_SIZE) as [id: number, body: unknown, delivery: number][];
     if (mode === 'results')
       for (const [id, , delivery] of deliveries) jobs.ask(ANN, 'queue.finish', [id, delivery, RESULT]);
     else jobs.ask(ANN, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
@@ -56,7 +56,7 @@ function runJobs(jobs: TestShard, mode: 'plain' | 'results' | 'groups' = 'plain'
 const cpuTimes = new Map<string, number[]>(Object.keys(SCENARIOS).map((scenario) => [scenario, []]));
 for (let round = 0; round < ROUNDS; round++)
   for (const [scenario, run] of Object.entries(SCENARIOS)) {
-    const jobs = shard();
+    const jobs = createQueueShard();
     // Whatever else the machine does: that is not in it.
     const cpuBefore = process.cpuUsage();
     run(jobs);

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { decodeRecording } from '../../tui/session/recording-file.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
-import { columnsOf } from '../unit/page.js';
+import { readCodeColumns } from '../unit/page.js';
 import { ChildProgram } from './program.js';
 
 const [EXAMPLE, CLI_PROGRAM, DRILLS] = ['protocol/client/example.mjs', 'dist/tui/main.js', 'configs/drills'].map(
@@ -42,7 +42,7 @@ describe('client library examples', function () {
   }
 
   it("runs the migration guide's code, which is never longer than the BullMQ equivalent", async () => {
-    const steps = columnsOf('protocol/client/docs/migrating.md');
+    const steps = readCodeColumns('protocol/client/docs/migrating.md');
     const lines = (text: string) => text.split('\n').length;
     for (const [bullMqCode, concordCode] of steps)
       expect(lines(concordCode), concordCode).to.be.at.most(lines(bullMqCode));

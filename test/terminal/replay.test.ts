@@ -8,7 +8,7 @@ import { buildRecording } from '../../tui/session/recording.js';
 import { encodeRecording } from '../../tui/session/recording-file.js';
 import { createEvent } from '../../tui/session/state.js';
 import type { TimedAction } from '../../tui/session/told-line.js';
-import { watched } from '../unit/watched-screen.js';
+import { healthyScreen } from '../unit/watched-screen.js';
 import { expectGolden } from './picture.js';
 import { PseudoTerminal } from './pseudo-terminal.js';
 import { downEvent, groupState, leaderState, okReply, statusEvent } from './screen-world.js';
@@ -20,15 +20,15 @@ const ESCAPE_INJECTION = `a${ESC}[31mred${ESC}]0;title\u0007\u202eabc\u0000`;
 
 /** A drill in which n1 is killed, and a message is lost that was acknowledged just before. It opens there. */
 function createFailedDrillRecording(): Buffer {
-  const screen = watched().processes(['n1'], ['n2'], ['n3']);
+  const screen = healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
   const addEvent = (kind: 'process' | 'warn', text: string) =>
     screen.store.dispatch({ kind: 'event', event: createEvent(kind, text) });
-  for (let second = 0; second < 12; second++) screen.pass(1000);
+  for (let second = 0; second < 12; second++) screen.advance(1000);
   addEvent('process', 'drill started');
-  screen.pass(2000).processes(['n1', 'killed'], ['n2'], ['n3']).tell(downEvent('n1', ESCAPE_INJECTION));
+  screen.advance(2000).setProcesses(['n1', 'killed'], ['n2'], ['n3']).observe(downEvent('n1', ESCAPE_INJECTION));
   screen
-    .pass(340)
-    .tell(
+    .advance(340)
+    .observe(
       statusEvent('n2', {
         c: leaderState('n2', { term: 4, since_ms: 10 }),
         s0: leaderState('n2', { term: 8, since_ms: 10 }),
@@ -42,7 +42,7 @@ function createFailedDrillRecording(): Buffer {
     kind: 'output',
     change: { do: 'replied', id, reply: okReply('read note', ESCAPE_INJECTION) },
   });
-  for (let second = 0; second < 5; second++) screen.pass(1000);
+  for (let second = 0; second < 5; second++) screen.advance(1000);
   addEvent('warn', 'drill step: size');
   const told = [...screen.recording.actions()];
   const killed = told.find((item) => item.action.kind === 'processes' && item.at > 13_000) as TimedAction;

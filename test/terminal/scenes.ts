@@ -1,7 +1,7 @@
 /** What the screen is shown in: an ordinary session, a failover, damage, many nodes. */
 import type { Observation } from '../../protocol/client/types.js';
 import type { CacheLine, CacheState, LockState, QueueState, RecentFile, SlowState } from '../../protocol/node-state.js';
-import { TRACED } from '../unit/traced.js';
+import { SAMPLE_TRACE } from '../unit/traced.js';
 import type { RenderedScreen } from './picture.js';
 import {
   addressOf,
@@ -148,7 +148,10 @@ export function traceScene(screen: RenderedScreen): RenderedScreen {
   ];
   return screen
     .observe({ kind: 'status', node: 'n1', whole: false, state: { slowest: slow } })
-    .addCommand('trace enqueue 5', okReply('trace enqueue 5', { queue: 'default', id: 13 }, { trace: TRACED, ms: 11 }));
+    .addCommand(
+      'trace enqueue 5',
+      okReply('trace enqueue 5', { queue: 'default', id: 13 }, { trace: SAMPLE_TRACE, ms: 11 }),
+    );
 }
 
 /** Two files: the newer one has not come to n3 yet. */

@@ -28,16 +28,16 @@ This page lists every export of \`concord\` and \`concord-client\`, and under [T
 general [error codes](../../docs/error-codes.md), such as TIMEOUT or UNREACHABLE. A \`?\` marks an optional field.`;
 
 /** The exports of `concord` and `concord/testing`. */
-export function publicExports(): Export[] {
+export function readPublicExports(): Export[] {
   const exports = ['protocol/client/index.d.ts', 'tui/testing.d.ts'].flatMap((file) => readExports(join(DIST, file)));
   // The members of a constant are data: the error codes have a page of their own.
-  return exports.map((one) => (one.signature.startsWith('const ') ? { ...one, members: [] } : one));
+  return exports.map((item) => (item.signature.startsWith('const ') ? { ...item, members: [] } : item));
 }
 
 /** The parts of a doc comment. A part that the comment lacks is ''. */
 export function parseDoc(doc: string): Readonly<Record<'text' | 'defaultValue' | 'throws' | 'deprecated', string>> {
   const [body = '', ...tags] = doc.split(/ ?@(?=throws |deprecated )/);
-  const tag = (name: string) => tags.find((one) => one.startsWith(name))?.slice(name.length + 1) ?? '';
+  const tag = (name: string) => tags.find((item) => item.startsWith(name))?.slice(name.length + 1) ?? '';
   const [text = '', defaultValue = ''] = body.split(' Default: ');
   return { text, defaultValue: defaultValue.replace(/\.$/, ''), throws: tag('throws'), deprecated: tag('deprecated') };
 }
@@ -46,26 +46,26 @@ export function parseDoc(doc: string): Readonly<Record<'text' | 'defaultValue' |
 export function renderApiPage(exports: readonly Export[]): string {
   const current = exports.filter(({ doc }) => parseDoc(doc).deprecated === '');
   const moduleOf = ({ file }: Export) => relative(DIST, file).replace(/\.d\.ts$/, '');
-  const unlisted = current.find((one) => !Object.values(SECTIONS).flat().includes(moduleOf(one)));
+  const unlisted = current.find((item) => !Object.values(SECTIONS).flat().includes(moduleOf(item)));
   if (unlisted !== undefined) throw new Error(`no section lists ${moduleOf(unlisted)}, which exports ${unlisted.name}`);
   const sections = Object.entries(SECTIONS).map(([title, modules]) => ({
     title,
-    items: modules.flatMap((module) => current.filter((one) => moduleOf(one) === module)),
+    items: modules.flatMap((module) => current.filter((item) => moduleOf(item) === module)),
   }));
   const names = new Set(current.map(({ name }) => name));
-  const aliases = exports.filter((one) => !current.includes(one));
+  const aliases = exports.filter((item) => !current.includes(item));
   const blocks = [
     INTRODUCTION,
-    table(
+    renderTable(
       ['Section', 'Exports'],
-      sections.map(({ title, items }) => [link(title), items.map(({ name }) => link(name)).join(', ')]),
+      sections.map(({ title, items }) => [renderLink(title), items.map(({ name }) => renderLink(name)).join(', ')]),
     ),
-    ...sections.flatMap(({ title, items }) => [`## ${title}`, ...items.flatMap((one) => renderExport(one, names))]),
+    ...sections.flatMap(({ title, items }) => [`## ${title}`, ...items.flatMap((item) => renderExport(item, names))]),
     '## Deprecated type names',
     'These names from earlier releases are still exported, as aliases.',
-    table(
+    renderTable(
       ['Deprecated name', 'Current name'],
-      aliases.map(({ name, signature }) => [code(name), link(signature.replace(/.*= (\w+).*/, '$1'))]),
+      aliases.map(({ name, signature }) => [renderCode(name), renderLink(signature.replace(/.*= (\w+).*/, '$1'))]),
     ),
   ];
   return `${blocks.filter((block) => block !== '').join('\n\n')}\n`;
@@ -76,40 +76,40 @@ function renderExport(declaration: Declaration, names: ReadonlySet<string>): str
   const methods = members.filter(isMethod);
   const fields = members.filter((member) => !isMethod(member));
   const hasBody = /^(interface|class|const) /.test(signature);
-  const head = hasBody ? signature.replace(/:? \{.*/, '') : signature;
+  const shortSignature = hasBody ? signature.replace(/:? \{.*/, '') : signature;
   return [
     `### ${name}`,
-    ...renderEntry({ ...declaration, signature: head, members: fields }, names),
+    ...renderEntry({ ...declaration, signature: shortSignature, members: fields }, names),
     ...methods.flatMap((method) => [`#### ${name}.${method.name}()`, ...renderEntry(method, names)]),
   ];
 }
 
 function renderEntry({ name, signature, doc, members }: Declaration, names: ReadonlySet<string>): string[] {
   const { text, throws } = parseDoc(doc);
-  const words = [signature, ...members.map((member) => member.signature)].join(' ').match(/\b[A-Z]\w+/g) ?? [];
-  const related = [...new Set(words)].filter((word) => word !== name && names.has(word));
+  const typeNames = [signature, ...members.map((member) => member.signature)].join(' ').match(/\b[A-Z]\w+/g) ?? [];
+  const related = [...new Set(typeNames)].filter((word) => word !== name && names.has(word));
   return [
     `\`\`\`ts\n${breakSignature(signature)}\n\`\`\``,
     wrap(text),
-    members.length === 0 ? '' : fieldTable(members),
+    members.length === 0 ? '' : renderFieldTable(members),
     throws === '' ? '' : wrap(`Throws ${throws.replace(/\.?$/, '.')}`),
-    related.length === 0 ? '' : wrap(`Related types: ${related.map(link).join(', ')}.`),
+    related.length === 0 ? '' : wrap(`Related types: ${related.map(renderLink).join(', ')}.`),
   ];
 }
 
-function fieldTable(members: readonly Declaration[]): string {
+function renderFieldTable(members: readonly Declaration[]): string {
   // In a discriminated union, each `kind` field starts a variant.
   const isUnion = members.filter(({ name }) => name === 'kind').length > 1;
   let variant = 'all';
   const rows = flattenFields(members).map(({ name, signature, doc }) => {
     const [, optional = '', type = ''] = /^[^:=]*?(\??)(?::| =) (.*)$/.exec(signature) ?? [];
     const { text, defaultValue, deprecated } = parseDoc(doc);
-    if (isUnion && name === 'kind') variant = code(type);
+    if (isUnion && name === 'kind') variant = renderCode(type);
     const description = deprecated === '' ? text : `Deprecated. ${deprecated}`;
-    return [isUnion ? variant : '', code(name + optional), code(type), defaultValue, description];
+    return [isUnion ? variant : '', renderCode(name + optional), renderCode(type), defaultValue, description];
   });
   const isUsed = (_: string, column: number) => rows.some((row) => row[column] !== '');
-  return table(
+  return renderTable(
     ['Kind', 'Field', 'Type', 'Default', 'Description'].filter(isUsed),
     rows.map((row) => row.filter(isUsed)),
   );
@@ -150,15 +150,15 @@ function wrap(text: string): string {
   return lines.join('\n');
 }
 
-function table(heads: readonly string[], rows: readonly (readonly string[])[]): string {
+function renderTable(headers: readonly string[], rows: readonly (readonly string[])[]): string {
   const row = (cells: readonly string[]) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
-  return [row(heads), `|${'---|'.repeat(heads.length)}`, ...rows.map(row)].join('\n');
+  return [row(headers), `|${'---|'.repeat(headers.length)}`, ...rows.map(row)].join('\n');
 }
 
-function link(heading: string): string {
+function renderLink(heading: string): string {
   return `[${heading}](#${heading.toLowerCase().replaceAll(',', '').replaceAll(' ', '-')})`;
 }
 
-function code(text: string): string {
+function renderCode(text: string): string {
   return `\`${text}\``;
 }

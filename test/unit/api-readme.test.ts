@@ -6,33 +6,36 @@ import * as library from '../../protocol/client/index.js';
 import { QUEUE_DEFAULTS } from '../../protocol/services/queue-settings.js';
 import { PRIORITY } from '../../protocol/services/queues.js';
 import { projectRoot } from '../mutations/source.js';
-import { parseDoc, publicExports, renderApiPage } from './api-page.js';
+import { parseDoc, readPublicExports, renderApiPage } from './api-page.js';
 import type { Declaration } from './declarations.js';
 
 /** Every declaration and member at any depth, with its path, such as `Queue.dequeue.wait_ms`. */
-function withPaths(declarations: readonly Declaration[], prefix = ''): (Declaration & { readonly path: string })[] {
-  return declarations.flatMap((one) => [
-    { ...one, path: prefix + one.name },
-    ...withPaths(one.members, `${prefix}${one.name}.`),
+function flattenWithPaths(
+  declarations: readonly Declaration[],
+  prefix = '',
+): (Declaration & { readonly path: string })[] {
+  return declarations.flatMap((declaration) => [
+    { ...declaration, path: prefix + declaration.name },
+    ...flattenWithPaths(declaration.members, `${prefix}${declaration.name}.`),
   ]);
 }
 
 describe('the API reference page', () => {
-  let all: ReturnType<typeof withPaths>;
+  let allDeclarations: ReturnType<typeof flattenWithPaths>;
 
   before(() => {
-    all = withPaths(publicExports());
+    allDeclarations = flattenWithPaths(readPublicExports());
   });
 
   it('matches the declarations and their doc comments', () => {
     const file = join(projectRoot(), 'protocol/client/docs/api.md');
-    const page = renderApiPage(publicExports());
+    const page = renderApiPage(readPublicExports());
     if (process.env['UPDATE'] === '1') writeFileSync(file, page);
     expect(readFileSync(file, 'utf8')).to.equal(page);
   });
 
   it('covers runtime exports, re-exported types, methods and inline options', () => {
-    expect(all.map(({ path }) => path)).to.include.members([
+    expect(allDeclarations.map(({ path }) => path)).to.include.members([
       ...Object.keys(library),
       'startTestCluster',
       'LockMode',
@@ -44,20 +47,20 @@ describe('the API reference page', () => {
   });
 
   it('has a doc comment for every export and public member', () => {
-    expect(all.filter(({ doc }) => doc === '').map(({ path }) => path)).to.deep.equal([]);
+    expect(allDeclarations.filter(({ doc }) => doc === '').map(({ path }) => path)).to.deep.equal([]);
   });
 
   it('states the default of every optional option', () => {
-    const inline = all
+    const inline = allDeclarations
       .filter(({ signature }) => /^\w+[(<].*options\?: [^)]*\{/.test(signature))
-      .flatMap(({ members, path }) => withPaths(members, `${path}.`));
-    const options = [...all.filter(({ path }) => /^\w+Options\./.test(path)), ...inline];
-    const lacking = options.filter(({ signature, doc }) => {
+      .flatMap(({ members, path }) => flattenWithPaths(members, `${path}.`));
+    const options = [...allDeclarations.filter(({ path }) => /^\w+Options\./.test(path)), ...inline];
+    const withoutDefault = options.filter(({ signature, doc }) => {
       const { defaultValue, deprecated } = parseDoc(doc);
       return /^\w+\?:/.test(signature) && defaultValue === '' && deprecated === '';
     });
     expect(inline).to.not.deep.equal([]);
-    expect(lacking.map(({ path }) => path)).to.deep.equal([]);
+    expect(withoutDefault.map(({ path }) => path)).to.deep.equal([]);
   });
 
   it('states the defaults that the shared constants define', () => {
@@ -72,7 +75,7 @@ describe('the API reference page', () => {
       'QueueSettings.dedup_window_ms': QUEUE_DEFAULTS.dedup_window_ms,
     };
     for (const [name, value] of Object.entries(defaults)) {
-      const { defaultValue } = parseDoc(all.find(({ path }) => path === name)?.doc ?? '');
+      const { defaultValue } = parseDoc(allDeclarations.find(({ path }) => path === name)?.doc ?? '');
       expect(Number.parseInt(defaultValue.replaceAll(',', ''), 10), name).to.equal(value);
     }
   });

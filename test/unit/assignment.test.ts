@@ -6,18 +6,18 @@ import { assignReplicas, type NodeOption } from '../../node/shards/assignment.js
 const nodes = ['a', 'b', 'c', 'd'];
 
 /** All ways to choose so many of `items`. */
-function choices<T>(items: readonly T[], count: number): T[][] {
+function combinations<T>(items: readonly T[], count: number): T[][] {
   if (count === 0) return [[]];
-  return items.flatMap((item, i) => choices(items.slice(i + 1), count - 1).map((rest) => [item, ...rest]));
+  return items.flatMap((item, i) => combinations(items.slice(i + 1), count - 1).map((rest) => [item, ...rest]));
 }
 
 /** What a way costs, with burdens that grow by what `burdens` says; Infinity when a node has more than there are burdens. */
-function costOf(way: readonly (readonly NodeOption[])[], burdens: readonly number[]): number {
+function costOf(assignment: readonly (readonly NodeOption[])[], loadCosts: readonly number[]): number {
   const loads = new Map<string, number>();
   let sum = 0;
-  for (const { node, cost } of way.flat()) {
+  for (const { node, cost } of assignment.flat()) {
     const load = loads.get(node) ?? 0;
-    sum += cost + (burdens[load] ?? Number.POSITIVE_INFINITY);
+    sum += cost + (loadCosts[load] ?? Number.POSITIVE_INFINITY);
     loads.set(node, load + 1);
   }
   return sum;
@@ -39,20 +39,24 @@ describe('assignment of shard replicas to nodes', () => {
 
   it('finds the cheapest assignment, and throws if none exists', () => {
     fc.assert(
-      fc.property(cases, ({ shards, copies, burdens: drawn }) => {
-        const burdens = drawn.toSorted((a, b) => a - b);
-        let ways: NodeOption[][][] = [[]];
+      fc.property(cases, ({ shards, copies, burdens: unsortedCosts }) => {
+        const loadCosts = unsortedCosts.toSorted((a, b) => a - b);
+        let assignments: NodeOption[][][] = [[]];
         for (const shard of shards)
-          ways = ways.flatMap((way) => choices(shard, copies).map((chosen) => [...way, chosen]));
-        const least = Math.min(...ways.map((way) => costOf(way, burdens)));
-        const find = () => assignReplicas(shards, copies, (load) => burdens[load] ?? Number.POSITIVE_INFINITY);
-        if (least === Number.POSITIVE_INFINITY) {
-          expect(find).to.throw('no node can take another replica');
+          assignments = assignments.flatMap((assignment) =>
+            combinations(shard, copies).map((chosen) => [...assignment, chosen]),
+          );
+        const minCost = Math.min(...assignments.map((assignment) => costOf(assignment, loadCosts)));
+        const runAssign = () => assignReplicas(shards, copies, (load) => loadCosts[load] ?? Number.POSITIVE_INFINITY);
+        if (minCost === Number.POSITIVE_INFINITY) {
+          expect(runAssign).to.throw('no node can take another replica');
           return;
         }
-        const found = find().map((chosen, shard) => shards[shard]?.filter(({ node }) => chosen.includes(node)) ?? []);
-        expect(found.map(({ length }) => length)).to.deep.equal(shards.map(() => copies));
-        expect(costOf(found, burdens)).to.equal(least);
+        const result = runAssign().map(
+          (chosen, shard) => shards[shard]?.filter(({ node }) => chosen.includes(node)) ?? [],
+        );
+        expect(result.map(({ length }) => length)).to.deep.equal(shards.map(() => copies));
+        expect(costOf(result, loadCosts)).to.equal(minCost);
       }),
       { numRuns: 500 },
     );

@@ -8,18 +8,18 @@ import type { SetInput, SetOutput } from '../simulation/history/set.js';
 import type { VersionedKeyInput, VersionedValue } from '../simulation/history/versions.js';
 
 /** An object: what it may become and answer when it is asked for something. */
-export interface Atomic<S, I, O> {
+export interface SequentialSpec<S, I, O> {
   readonly init: S;
   /** With `told`, what is asked is whether it may answer that: other answers may be left out. */
-  run(state: S, input: I, told?: O): readonly (readonly [state: S, output: O])[];
+  run(state: S, input: I, observed?: O): readonly (readonly [state: S, output: O])[];
 }
 
-interface AtomicQueue {
+interface QueueSpecState {
   readonly messages: readonly QueueMessage[];
   readonly next: number;
 }
 
-export const atomicQueue: Atomic<AtomicQueue, QueueInput, QueueOutput> = {
+export const queueSpec: SequentialSpec<QueueSpecState, QueueInput, QueueOutput> = {
   init: { messages: [], next: 1 },
   run({ messages, next }, input) {
     const [first, ...others] = messages;
@@ -34,40 +34,42 @@ export const atomicQueue: Atomic<AtomicQueue, QueueInput, QueueOutput> = {
   },
 };
 
-interface AtomicLendingQueue extends AtomicQueue {
+interface RedeliveryQueueSpecState extends QueueSpecState {
   /** With callers who may never confirm them: back whenever it pleases, or never. */
-  readonly lent: readonly QueueMessage[];
+  readonly unconfirmed: readonly QueueMessage[];
 }
 
 /** Who is told a message keeps it, or has it for a while: its session ends then. */
-export const atomicLendingQueue: Atomic<AtomicLendingQueue, QueueInput, QueueOutput> = {
-  init: { messages: [], lent: [], next: 1 },
-  run(state, input, told) {
-    const { messages, lent, next } = state;
+export const redeliveryQueueSpec: SequentialSpec<RedeliveryQueueSpecState, QueueInput, QueueOutput> = {
+  init: { messages: [], unconfirmed: [], next: 1 },
+  run(state, input, observed) {
+    const { messages, unconfirmed, next } = state;
     const [first, ...others] = messages;
     switch (input.op) {
       case 'enqueue':
-        return [[{ messages: [...messages, { id: next, body: input.body }], lent, next: next + 1 }, next]];
+        return [[{ messages: [...messages, { id: next, body: input.body }], unconfirmed, next: next + 1 }, next]];
       case 'dequeue': {
-        const given = (message: QueueMessage, rest: Omit<AtomicLendingQueue, 'next'>) => {
-          const returns = typeof told === 'object' && told?.returns === true;
-          const lends = { next, messages: rest.messages, lent: [...rest.lent, message] };
+        const deliver = (message: QueueMessage, rest: Omit<RedeliveryQueueSpecState, 'next'>) => {
+          const returns = typeof observed === 'object' && observed?.returns === true;
+          const unconfirmedState = { next, messages: rest.messages, unconfirmed: [...rest.unconfirmed, message] };
           const ended: QueueMessage = { ...message, ended: true, ...(returns && { returns }) };
-          return [[{ next, ...rest }, message] as const, [lends, ended] as const];
+          return [[{ next, ...rest }, message] as const, [unconfirmedState, ended] as const];
         };
-        const back = lent.flatMap((one) => given(one, { messages, lent: lent.filter((other) => other !== one) }));
+        const redelivered = unconfirmed.flatMap((item) =>
+          deliver(item, { messages, unconfirmed: unconfirmed.filter((other) => other !== item) }),
+        );
         return [
-          ...(first === undefined ? [[state, null] as const] : given(first, { messages: others, lent })),
-          ...back,
+          ...(first === undefined ? [[state, null] as const] : deliver(first, { messages: others, unconfirmed })),
+          ...redelivered,
         ];
       }
       case 'size':
-        return [...lent, null].map((_, back) => [state, messages.length + back]);
+        return [...unconfirmed, null].map((_, redelivered) => [state, messages.length + redelivered]);
     }
   },
 };
 
-export const atomicRegister: Atomic<RegisterValue, RegisterInput, RegisterOutput> = {
+export const registerSpec: SequentialSpec<RegisterValue, RegisterInput, RegisterOutput> = {
   init: null,
   run(value, input) {
     if (input.op === 'read') return [[value, value]];
@@ -80,87 +82,91 @@ export const atomicRegister: Atomic<RegisterValue, RegisterInput, RegisterOutput
  * Who finds nothing there is told no version, and others may not be told it. Only a compare-and-set that is to delete always knows: the version
  * tells it whether it did, or found nothing.
  */
-export const atomicVersions: Atomic<VersionedValue, VersionedKeyInput, VersionedValue> = {
+export const versionedKeySpec: SequentialSpec<VersionedValue, VersionedKeyInput, VersionedValue> = {
   init: { value: null, version: 0 },
-  run(state, input, told) {
+  run(state, input, observed) {
     const { value, version } = state;
     const isDeletion = input.op === 'cas' && input.value === null;
-    const tell = (one: VersionedValue) => (told?.version === 0 ? { value: one.value, version: 0 } : one);
-    const found = value === null && (told === undefined || isDeletion) ? { value, version: 0 } : tell(state);
+    const toOutput = (item: VersionedValue) => (observed?.version === 0 ? { value: item.value, version: 0 } : item);
+    const found = value === null && (observed === undefined || isDeletion) ? { value, version: 0 } : toOutput(state);
     if (input.op === 'read' || (input.op === 'cas' && input.expected !== value)) return [[state, found]];
-    if (value === null && input.value === null) return [[state, tell(state)]];
+    if (value === null && input.value === null) return [[state, toOutput(state)]];
     const next = { value: input.value, version: version + 1 };
-    return [[next, isDeletion ? next : tell(next)]];
+    return [[next, isDeletion ? next : toOutput(next)]];
   },
 };
 
-interface AtomicLock {
+interface LockSpecState {
   readonly token: number;
   readonly held: boolean;
-  readonly seen: number;
+  readonly highestCheckedToken: number;
 }
 
 /** A grant ends on its own only when `may_expire`. */
-export function atomicLock(may_expire: boolean): Atomic<AtomicLock, LockInput, LockOutput> {
-  const run = (state: AtomicLock, input: LockInput, told?: LockOutput): [AtomicLock, LockOutput][] => {
-    const { token, held, seen } = state;
+export function createLockSpec(may_expire: boolean): SequentialSpec<LockSpecState, LockInput, LockOutput> {
+  const run = (state: LockSpecState, input: LockInput, observed?: LockOutput): [LockSpecState, LockOutput][] => {
+    const { token, held, highestCheckedToken } = state;
     switch (input.op) {
       case 'acquire':
         if (held) return [[state, null]];
-        return (typeof told === 'number' && told > token ? [told] : [token + 1, token + 2, token + 3]).map((next) => [
-          { token: next, held: true, seen },
-          next,
-        ]);
+        return (typeof observed === 'number' && observed > token ? [observed] : [token + 1, token + 2, token + 3]).map(
+          (next) => [{ token: next, held: true, highestCheckedToken }, next],
+        );
       case 'release':
-        return held && token === input.token ? [[{ token, held: false, seen }, true]] : [[state, false]];
+        return held && token === input.token ? [[{ token, held: false, highestCheckedToken }, true]] : [[state, false]];
       case 'check':
-        return input.token >= seen ? [[{ token, held, seen: input.token }, true]] : [[state, false]];
+        return input.token >= highestCheckedToken
+          ? [[{ token, held, highestCheckedToken: input.token }, true]]
+          : [[state, false]];
     }
   };
   return {
-    init: { token: 0, held: false, seen: 0 },
-    run: (state, input, told) => [
-      ...run(state, input, told),
-      ...(may_expire ? run({ ...state, held: false }, input, told) : []),
+    init: { token: 0, held: false, highestCheckedToken: 0 },
+    run: (state, input, observed) => [
+      ...run(state, input, observed),
+      ...(may_expire ? run({ ...state, held: false }, input, observed) : []),
     ],
   };
 }
 
-export const atomicSet: Atomic<readonly string[], SetInput, SetOutput> = {
+export const setSpec: SequentialSpec<readonly string[], SetInput, SetOutput> = {
   init: [],
   run(members, input) {
     if (input.op === 'members') return [[members, members]];
-    const has = members.includes(input.member);
-    if (input.op === 'add') return [[has ? members : [...members, input.member].sort(), !has]];
-    if (input.op === 'remove') return [[members.filter((member) => member !== input.member), has]];
-    return [[members, has]];
+    const isMember = members.includes(input.member);
+    if (input.op === 'add') return [[isMember ? members : [...members, input.member].sort(), !isMember]];
+    if (input.op === 'remove') return [[members.filter((member) => member !== input.member), isMember]];
+    return [[members, isMember]];
   },
 };
 
 /** Can the history be explained? Tries every order, and every choice of the unknown operations that ran. */
-export function explainable<S, I, O>(object: Atomic<S, I, O>, history: readonly HistoryOperation<I, O>[]): boolean {
-  const from = (state: S, left: readonly HistoryOperation<I, O>[]): boolean =>
-    !left.some(isOk) ||
-    left.some((operation) => {
-      const others = left.filter((other) => other !== operation);
+export function isLinearizableByBruteForce<S, I, O>(
+  spec: SequentialSpec<S, I, O>,
+  history: readonly HistoryOperation<I, O>[],
+): boolean {
+  const search = (state: S, remaining: readonly HistoryOperation<I, O>[]): boolean =>
+    !remaining.some(isOk) ||
+    remaining.some((operation) => {
+      const others = remaining.filter((other) => other !== operation);
       if (others.some(({ returned }) => returned < operation.called)) return false;
-      return object
+      return spec
         .run(state, operation.input, isOk(operation) ? operation.output : undefined)
         .filter(([, output]) => !isOk(operation) || isDeepStrictEqual(output, operation.output))
-        .some(([after]) => from(after, others));
+        .some(([after]) => search(after, others));
     });
-  return from(
-    object.init,
+  return search(
+    spec.init,
     history.filter(({ ending }) => ending !== 'refused'),
   );
 }
 
 /** Replays an order that the checker found: true when the object answers so. */
-export function replays<S, I, O>(object: Atomic<S, I, O>, order: readonly HistoryOperation<I, O>[]): boolean {
-  let states: readonly S[] = [object.init];
+export function canReplay<S, I, O>(spec: SequentialSpec<S, I, O>, order: readonly HistoryOperation<I, O>[]): boolean {
+  let states: readonly S[] = [spec.init];
   for (const operation of order) {
     const outcomes = states
-      .flatMap((state) => object.run(state, operation.input, isOk(operation) ? operation.output : undefined))
+      .flatMap((state) => spec.run(state, operation.input, isOk(operation) ? operation.output : undefined))
       .filter(([, output]) => !isOk(operation) || isDeepStrictEqual(output, operation.output));
     states = [...new Map(outcomes.map(([state]) => [JSON.stringify(state), state])).values()];
   }

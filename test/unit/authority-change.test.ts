@@ -5,7 +5,12 @@ import { buildAuthorityReport } from '../../tui/doctor/authorities.js';
 import type { NodeCertificate } from '../../tui/session/roots.js';
 
 /** Each authority is a letter, and a later letter was created later. */
-function node(id: string, trusted: string, served: string, more: Partial<NodeCertificate> = {}): NodeCertificate {
+function createNodeCertificate(
+  id: string,
+  trusted: string,
+  served: string,
+  overrides: Partial<NodeCertificate> = {},
+): NodeCertificate {
   return {
     id,
     trusted: [...trusted].map((id) => ({ id, subject: `CN=${id}`, begins_at: id.charCodeAt(0) })),
@@ -14,27 +19,32 @@ function node(id: string, trusted: string, served: string, more: Partial<NodeCer
     former: [],
     renewal: null,
     refusal: null,
-    ...more,
+    ...overrides,
   };
 }
 
-function usersOf(secrets: Record<string, string>): UserAuthorities[] {
+function createUserSecrets(secrets: Record<string, string>): UserAuthorities[] {
   return Object.entries(secrets).map(([user, ids]) => [user, [...ids].map((id) => (id === '?' ? null : id))]);
 }
 
 describe('choice of the next certificate authority', () => {
   const cases: readonly (readonly [string, NodeCertificate, string, string | null])[] = [
-    ['a newer second authority', node('n1', 'ab', 'a'), '?', 'b'],
-    ['a newer second authority that is listed first in `ca`', node('n1', 'ba', 'a'), 'a', 'b'],
-    ['no authority after the rotation has finished', node('n1', 'ab', 'b'), 'b?', null],
-    ['no authority from a bundle of several authorities', node('n1', 'abc', 'a'), 'a', null],
-    ['the authority in a bundle for which a secret was issued', node('n1', 'abc', 'c'), 'ac', 'a'],
-    ['no authority after a rotation to an older authority', node('n1', 'ab', 'a'), 'ab', null],
-    ['no authority that the node has already rotated away from', node('n1', 'ab', 'a', { former: ['b'] }), 'a?', null],
+    ['a newer second authority', createNodeCertificate('n1', 'ab', 'a'), '?', 'b'],
+    ['a newer second authority that is listed first in `ca`', createNodeCertificate('n1', 'ba', 'a'), 'a', 'b'],
+    ['no authority after the rotation has finished', createNodeCertificate('n1', 'ab', 'b'), 'b?', null],
+    ['no authority from a bundle of several authorities', createNodeCertificate('n1', 'abc', 'a'), 'a', null],
+    ['the authority in a bundle for which a secret was issued', createNodeCertificate('n1', 'abc', 'c'), 'ac', 'a'],
+    ['no authority after a rotation to an older authority', createNodeCertificate('n1', 'ab', 'a'), 'ab', null],
+    [
+      'no authority that the node has already rotated away from',
+      createNodeCertificate('n1', 'ab', 'a', { former: ['b'] }),
+      'a?',
+      null,
+    ],
   ];
-  for (const [title, one, secrets, expected] of cases)
+  for (const [title, certificate, secrets, expected] of cases)
     it(`selects ${title}`, () => {
-      expect(findNextAuthority(one, usersOf({ ann: secrets }))).to.equal(expected);
+      expect(findNextAuthority(certificate, createUserSecrets({ ann: secrets }))).to.equal(expected);
     });
 });
 
@@ -42,7 +52,7 @@ describe('the `doctor` report on certificate authorities', () => {
   const report = (nodes: NodeCertificate[], secrets: Record<string, string>, current: string, next: string | null) => {
     const { findings, notes } = buildAuthorityReport({
       nodes,
-      users: usersOf(secrets),
+      users: createUserSecrets(secrets),
       recordsCas: true,
       current,
       next,
@@ -51,7 +61,7 @@ describe('the `doctor` report on certificate authorities', () => {
   };
 
   it('lists the nodes and users that are not ready for a new authority, and ignores invitations', () => {
-    const nodes = [node('n1', 'ab', 'a'), node('n2', 'a', 'a')];
+    const nodes = [createNodeCertificate('n1', 'ab', 'a'), createNodeCertificate('n2', 'a', 'a')];
     expect(report(nodes, { ann: 'ba', bob: 'a', eve: '??', 'join-1': '' }, 'a', 'b')).to.deep.equal([
       'the new CA b (CN=b) is not trusted by n2',
       'the new CA is b (CN=b), but these users have no login secret for it yet: bob, eve',
@@ -59,19 +69,24 @@ describe('the `doctor` report on certificate authorities', () => {
   });
 
   it('names the next step once all users are ready', () => {
-    expect(report([node('n1', 'ab', 'a')], { ann: 'b?' }, 'a', 'b').join()).to.match(
+    expect(report([createNodeCertificate('n1', 'ab', 'a')], { ann: 'b?' }, 'a', 'b').join()).to.match(
       /^note: .*certificates signed by it on n1$/,
     );
   });
 
   it('lists users who are locked out, and users whose secret depends on an intermediate certificate', () => {
-    const [lockedOut, indirect] = report([node('n1', 'b', 'ib')], { ann: 'a', bob: 'i', eve: '?' }, 'b', null);
+    const [lockedOut, indirect] = report(
+      [createNodeCertificate('n1', 'b', 'ib')],
+      { ann: 'a', bob: 'i', eve: '?' },
+      'b',
+      null,
+    );
     expect(lockedOut).to.match(/secrets of ann are for another CA than the certificate of n1,/);
     expect(indirect).to.match(/secrets of bob pin an intermediate/);
   });
 
   it('shows why a node rejected its new certificate files', () => {
-    expect(report([node('n1', 'a', 'a', { refusal: 'cert expired' })], {}, 'a', null)).to.deep.equal([
+    expect(report([createNodeCertificate('n1', 'a', 'a', { refusal: 'cert expired' })], {}, 'a', null)).to.deep.equal([
       'n1 keeps its previous certificate: cert expired',
     ]);
   });

@@ -17,13 +17,13 @@ import { errorReply, successReply } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 
 /** A command with its variables filled in. */
-function filled(text: string, values: Record<string, unknown>): string {
+function substitute(text: string, values: Record<string, unknown>): string {
   return fillCommand(parseTemplate(text), (name) => values[name]).text;
 }
 
 /** A reply with this result. */
-function reply(result: unknown, more: Partial<Reply> = {}): Reply {
-  return { ...successReply('x', { result }, 1), ...more };
+function createReply(result: unknown, extra: Partial<Reply> = {}): Reply {
+  return { ...successReply('x', { result }, 1), ...extra };
 }
 
 const failure = errorReply('size', new ConcordError('NO_LEADER', 'nobody leads s0', { details: { group: 's0' } }), 2);
@@ -47,35 +47,35 @@ describe('variable substitution in batch files', () => {
       5,
       1.5,
     ];
-    const more = [true, null, { a: [1, 'x y'] }, ['a'], Buffer.from([0, 255])];
-    for (const x of [...values, ...more])
+    const extra = [true, null, { a: [1, 'x y'] }, ['a'], Buffer.from([0, 255])];
+    for (const x of [...values, ...extra])
       for (const text of [`enqueue(\${x})`, `enqueue \${x}`, `enqueue -- \${x}`])
         expect(
-          (parseCommand(filled(text, { x })).arguments as { x: unknown }).x,
+          (parseCommand(substitute(text, { x })).arguments as { x: unknown }).x,
           `${text} ${JSON.stringify(x)}`,
         ).to.deep.equal(x);
   });
 
   it('inserts text inside quotes, JSON inside brackets, and plain characters inside an argument', () => {
-    expect(filled(`enqueue("a \${x} b")`, { x: 'say "hi"\\' })).to.equal('enqueue("a say \\"hi\\"\\\\ b")');
-    expect(filled(`enqueue({a: \${x}, b: [\${x},\${n}]})`, { x: 'p q', n: 3 })).to.equal(
+    expect(substitute(`enqueue("a \${x} b")`, { x: 'say "hi"\\' })).to.equal('enqueue("a say \\"hi\\"\\\\ b")');
+    expect(substitute(`enqueue({a: \${x}, b: [\${x},\${n}]})`, { x: 'p q', n: 3 })).to.equal(
       'enqueue({a: "p q", b: ["p q",3]})',
     );
-    expect(filled(`enqueue [\${x}]`, { x: 'plain' })).to.equal('enqueue ["plain"]');
-    expect(filled(`enqueue(job-\${n}-\${x})`, { x: 'y', n: 3 })).to.equal('enqueue(job-3-y)');
-    expect(filled(`size --timeout \${t} @\${node}`, { t: '5s', node: 'n2' })).to.equal('size --timeout 5s @n2');
-    expect(filled(`enqueue("\${n}")`, { n: 3 })).to.equal('enqueue("3")');
+    expect(substitute(`enqueue [\${x}]`, { x: 'plain' })).to.equal('enqueue ["plain"]');
+    expect(substitute(`enqueue(job-\${n}-\${x})`, { x: 'y', n: 3 })).to.equal('enqueue(job-3-y)');
+    expect(substitute(`size --timeout \${t} @\${node}`, { t: '5s', node: 'n2' })).to.equal('size --timeout 5s @n2');
+    expect(substitute(`enqueue("\${n}")`, { n: 3 })).to.equal('enqueue("3")');
   });
 
   it('quotes the whole argument if a variable inside it contains spaces', () => {
     const folder = '/my files (1)';
-    expect(filled(`put \${folder}/a.txt a.txt`, { folder })).to.equal('put "/my files (1)/a.txt" a.txt');
-    expect(filled(`put(\${folder}/a.txt, b-\${n})`, { folder, n: 3 })).to.equal('put("/my files (1)/a.txt", b-3)');
+    expect(substitute(`put \${folder}/a.txt a.txt`, { folder })).to.equal('put "/my files (1)/a.txt" a.txt');
+    expect(substitute(`put(\${folder}/a.txt, b-\${n})`, { folder, n: 3 })).to.equal('put("/my files (1)/a.txt", b-3)');
   });
 
   it('does not substitute a reference that is escaped with two dollar signs', () => {
-    expect(filled(`enqueue($\${x})`, {})).to.equal(`enqueue(\${x})`);
-    expect(filled(`$\${x}\${x}`, { x: 1 })).to.equal(`\${x}1`);
+    expect(substitute(`enqueue($\${x})`, {})).to.equal(`enqueue(\${x})`);
+    expect(substitute(`$\${x}\${x}`, { x: 1 })).to.equal(`\${x}1`);
   });
 
   it('maps positions in the substituted command back to the template', () => {
@@ -87,7 +87,7 @@ describe('variable substitution in batch files', () => {
   it('rejects a malformed variable name and a variable without a value', () => {
     for (const text of [`\${}`, `\${a b}`, `\${1}`, `x \${a`])
       expect(() => parseTemplate(text)).to.throw(TemplateSyntaxError);
-    expect(() => filled(`enqueue(\${x})`, {})).to.throw(MissingVariableError, `variable \${x} has no value`);
+    expect(() => substitute(`enqueue(\${x})`, {})).to.throw(MissingVariableError, `variable \${x} has no value`);
   });
 
   it('preserves the type of the value if the string consists only of the variable', () => {
@@ -106,7 +106,7 @@ describe('variable substitution in batch files', () => {
 });
 
 describe('field paths into a reply', () => {
-  const groups = reply([
+  const groups = createReply([
     { group: 'c', leader: 'n1' },
     { group: 's0', leader: 'n2' },
   ]);
@@ -116,7 +116,7 @@ describe('field paths into a reply', () => {
     expect(getReplyField(groups, 'result.0.leader')).to.equal('n1');
     expect(getReplyField(groups, 'result.length')).to.equal(2);
     expect(getReplyField(failure, 'error.details.group')).to.equal('s0');
-    expect(getReplyField(reply({ body: Buffer.from([1]) }), 'result.body.$bytes')).to.equal('AQ==');
+    expect(getReplyField(createReply({ body: Buffer.from([1]) }), 'result.body.$bytes')).to.equal('AQ==');
     expect(getReplyField(groups, 'node')).to.equal(null);
     for (const path of ['result.s1.leader', 'result.s0.leader.x', 'result.constructor', 'found'])
       expect(getReplyField(groups, path)).to.equal(undefined);
@@ -131,44 +131,54 @@ describe('field paths into a reply', () => {
 });
 
 describe('step expectations in batch files', () => {
-  const nothing = reply(null, { found: false });
-  const row = reply({ id: 7, leader: 'n2', tags: ['a', 'b'] }, { node: 'n1', ms: 12 });
+  const notFound = createReply(null, { found: false });
+  const row = createReply({ id: 7, leader: 'n2', tags: ['a', 'b'] }, { node: 'n1', ms: 12 });
 
-  const TABLE: readonly (readonly [what: string, expectation: Expectation | null, holds: Reply, misses: Reply])[] = [
+  const CASES: readonly (readonly [
+    label: string,
+    expectation: Expectation | null,
+    matching: Reply,
+    mismatching: Reply,
+  ])[] = [
     ['of plain success', null, row, failure],
     [
       'of a healthy cluster',
       null,
-      reply({ healthy: true, problems: [] }),
-      reply({ healthy: false, problems: ['n1 is down'] }),
+      createReply({ healthy: true, problems: [] }),
+      createReply({ healthy: false, problems: ['n1 is down'] }),
     ],
-    ['of a value', { equals: 5 }, reply(5), reply('5')],
+    ['of a value', { equals: 5 }, createReply(5), createReply('5')],
     [
       'of an object with its keys in any order',
       { equals: { b: [1], a: null } },
-      reply({ a: null, b: [1] }),
-      reply({ a: null, b: [2] }),
+      createReply({ a: null, b: [1] }),
+      createReply({ a: null, b: [2] }),
     ],
-    ['of bytes', { equals: 'hex:00ff' }, reply(Buffer.from([0, 255])), reply('hex:00ff')],
-    ['of an object without extra keys', { equals: { a: 1 } }, reply({ a: 1 }), reply({ a: 1, b: 1 })],
-    ['of inequality', { not: 5 }, reply(6), reply(5)],
-    ['of a pattern', { match: '/^job-\\d+$/' }, reply('job-12'), reply('job-x')],
-    ['of a pattern in a formatted value', { match: '/tags.*"B"/i' }, row, reply(5)],
-    ['of a pattern that null does not match', { match: '/^n/' }, reply('n1'), reply(null)],
-    ['of one of several values', { in: [1, { a: 2 }] }, reply({ a: 2 }), reply(2)],
-    ['of a lower bound', { above: 3 }, reply(4), reply(3)],
-    ['of an upper bound', { below: 3 }, reply(2), reply('2')],
-    ['of a range', { above: 1, below: 3 }, reply(2), reply(3)],
-    ['of an absent result', { empty: true }, nothing, reply(null)],
-    ['of a present result', { empty: false }, reply(null), nothing],
-    ['of an empty list', { empty: true }, reply([]), reply([{ id: 1 }])],
-    ['of a non-empty list', { empty: false }, reply([{ id: 1 }]), reply([])],
-    ['of a number in YAML exponent notation', { equals: { n: ['1e3'] } }, reply({ n: [1000] }), reply({ n: [100] })],
-    ['of a string that looks like a number', { equals: '1e3' }, reply('1e3'), reply('1000')],
-    ['of bounds that are written as strings', { above: '1e3', below: '+2000' }, reply(1001), reply(1000)],
-    ['of a field', { field: 'result.tags.1', equals: 'b' }, row, reply({ tags: ['b'] })],
-    ['of a field outside the result', { field: 'node', equals: 'n1' }, row, reply(1)],
-    ['of inequality for a field that can be missing', { field: 'result.leader', not: 'n1' }, row, reply({})],
+    ['of bytes', { equals: 'hex:00ff' }, createReply(Buffer.from([0, 255])), createReply('hex:00ff')],
+    ['of an object without extra keys', { equals: { a: 1 } }, createReply({ a: 1 }), createReply({ a: 1, b: 1 })],
+    ['of inequality', { not: 5 }, createReply(6), createReply(5)],
+    ['of a pattern', { match: '/^job-\\d+$/' }, createReply('job-12'), createReply('job-x')],
+    ['of a pattern in a formatted value', { match: '/tags.*"B"/i' }, row, createReply(5)],
+    ['of a pattern that null does not match', { match: '/^n/' }, createReply('n1'), createReply(null)],
+    ['of one of several values', { in: [1, { a: 2 }] }, createReply({ a: 2 }), createReply(2)],
+    ['of a lower bound', { above: 3 }, createReply(4), createReply(3)],
+    ['of an upper bound', { below: 3 }, createReply(2), createReply('2')],
+    ['of a range', { above: 1, below: 3 }, createReply(2), createReply(3)],
+    ['of an absent result', { empty: true }, notFound, createReply(null)],
+    ['of a present result', { empty: false }, createReply(null), notFound],
+    ['of an empty list', { empty: true }, createReply([]), createReply([{ id: 1 }])],
+    ['of a non-empty list', { empty: false }, createReply([{ id: 1 }]), createReply([])],
+    [
+      'of a number in YAML exponent notation',
+      { equals: { n: ['1e3'] } },
+      createReply({ n: [1000] }),
+      createReply({ n: [100] }),
+    ],
+    ['of a string that looks like a number', { equals: '1e3' }, createReply('1e3'), createReply('1000')],
+    ['of bounds that are written as strings', { above: '1e3', below: '+2000' }, createReply(1001), createReply(1000)],
+    ['of a field', { field: 'result.tags.1', equals: 'b' }, row, createReply({ tags: ['b'] })],
+    ['of a field outside the result', { field: 'node', equals: 'n1' }, row, createReply(1)],
+    ['of inequality for a field that can be missing', { field: 'result.leader', not: 'n1' }, row, createReply({})],
     ['of an error', { error: 'NO_LEADER' }, failure, row],
     [
       'of one of several errors',
@@ -192,7 +202,7 @@ describe('step expectations in batch files', () => {
         ],
       },
       row,
-      reply({ id: 7, leader: 'n1' }),
+      createReply({ id: 7, leader: 'n1' }),
     ],
     [
       'of several fields of an error',
@@ -202,11 +212,11 @@ describe('step expectations in batch files', () => {
     ],
   ];
 
-  for (const [what, expectation, holds, misses] of TABLE)
-    it(`distinguishes matching from non-matching replies for an expectation ${what}`, () => {
-      const full = expectation && fillExpectation(expectation, () => undefined);
-      expect(findDifference(full, holds)).to.equal(null);
-      expect(findDifference(full, misses)).not.to.equal(null);
+  for (const [label, expectation, matching, mismatching] of CASES)
+    it(`distinguishes matching from non-matching replies for an expectation ${label}`, () => {
+      const resolved = expectation && fillExpectation(expectation, () => undefined);
+      expect(findDifference(resolved, matching)).to.equal(null);
+      expect(findDifference(resolved, mismatching)).not.to.equal(null);
     });
 
   it('substitutes variables with their type when used alone, and as literal text in patterns', () => {
@@ -217,43 +227,43 @@ describe('step expectations in batch files', () => {
     });
     expect(fillExpectation({ above: `\${n}`, in: [`\${name}`] }, lookup)).to.deep.equal({ above: 5, in: ['a.b'] });
     const pattern = fillExpectation({ all: [{ match: `/^\${name}$/` }] }, lookup);
-    expect(findDifference(pattern, reply('a.b'))).to.equal(null);
-    expect(findDifference(pattern, reply('axb'))).not.to.equal(null);
+    expect(findDifference(pattern, createReply('a.b'))).to.equal(null);
+    expect(findDifference(pattern, createReply('axb'))).not.to.equal(null);
   });
 });
 
 describe('the diff between an expectation and a reply', () => {
-  const told = (expectation: Expectation | null, given: Reply) => {
-    const difference = findDifference(expectation, given);
+  const told = (expectation: Expectation | null, actual: Reply) => {
+    const difference = findDifference(expectation, actual);
     return difference === null ? [] : formatDiff(difference).map(({ mark, text }) => `${mark} ${text}`);
   };
 
   it('shows one line for each side if the values are short', () => {
-    expect(told({ equals: 6 }, reply(5))).to.deep.equal(['- 6', '+ 5']);
-    expect(told({ equals: { a: 1, b: 'x' } }, reply({ a: 1, b: 'y' }))).to.deep.equal([
+    expect(told({ equals: 6 }, createReply(5))).to.deep.equal(['- 6', '+ 5']);
+    expect(told({ equals: { a: 1, b: 'x' } }, createReply({ a: 1, b: 'y' }))).to.deep.equal([
       '- {"a": 1, "b": "x"}',
       '+ {"a": 1, "b": "y"}',
     ]);
-    expect(told({ equals: 'hex:01' }, reply(Buffer.from([2])))).to.deep.equal(['- "hex:01"', '+ "hex:02"']);
+    expect(told({ equals: 'hex:01' }, createReply(Buffer.from([2])))).to.deep.equal(['- "hex:01"', '+ "hex:02"']);
   });
 
   it('names the field and the condition', () => {
-    expect(told({ field: 'result.id', equals: 1 }, reply({ id: 2 }))).to.deep.equal([
+    expect(told({ field: 'result.id', equals: 1 }, createReply({ id: 2 }))).to.deep.equal([
       '- result.id: 1',
       '+ result.id: 2',
     ]);
-    expect(told({ field: 'result.id', below: 2 }, reply({ id: 2 }))).to.deep.equal([
+    expect(told({ field: 'result.id', below: 2 }, createReply({ id: 2 }))).to.deep.equal([
       '- result.id: below 2',
       '+ result.id: 2',
     ]);
-    expect(told({ field: 'result.x', not: 'a b' }, reply({}))).to.deep.equal([
+    expect(told({ field: 'result.x', not: 'a b' }, createReply({}))).to.deep.equal([
       '- result.x: not "a b"',
       '+ result.x: (no such field)',
     ]);
-    expect(told({ in: [1, 'b'] }, reply(2))).to.deep.equal(['- one of 1, b', '+ 2']);
-    expect(told({ match: '/a/' }, reply('b'))).to.deep.equal(['- match /a/', '+ "b"']);
-    expect(told({ empty: true }, reply(5))).to.deep.equal(['- nothing', '+ 5']);
-    expect(told({ empty: false }, reply(null, { found: false }))).to.deep.equal(['- something', '+ nothing']);
+    expect(told({ in: [1, 'b'] }, createReply(2))).to.deep.equal(['- one of 1, b', '+ 2']);
+    expect(told({ match: '/a/' }, createReply('b'))).to.deep.equal(['- match /a/', '+ "b"']);
+    expect(told({ empty: true }, createReply(5))).to.deep.equal(['- nothing', '+ 5']);
+    expect(told({ empty: false }, createReply(null, { found: false }))).to.deep.equal(['- something', '+ nothing']);
   });
 
   it('shows the error that occurred, or that the command succeeded', () => {
@@ -261,13 +271,13 @@ describe('the diff between an expectation and a reply', () => {
     expect(told(null, failure)).to.deep.equal(['- success', error]);
     expect(told({ equals: 5 }, failure)).to.deep.equal(['- 5', error]);
     expect(told({ error: ['TIMEOUT', 'USAGE'] }, failure)).to.deep.equal(['- error TIMEOUT or error USAGE', error]);
-    expect(told({ error: 'TIMEOUT' }, reply(5))).to.deep.equal(['- error TIMEOUT', '+ success: 5']);
+    expect(told({ error: 'TIMEOUT' }, createReply(5))).to.deep.equal(['- error TIMEOUT', '+ success: 5']);
   });
 
   it('marks the differing lines of long values, with two lines of context', () => {
     const list = Array.from({ length: 30 }, (_, i) => `value ${i}`);
     const other = list.map((text, i) => (i === 15 ? 'another' : text));
-    expect(told({ equals: list }, reply(other))).to.deep.equal([
+    expect(told({ equals: list }, createReply(other))).to.deep.equal([
       '  …',
       '    "value 13",',
       '    "value 14",',
@@ -280,19 +290,19 @@ describe('the diff between an expectation and a reply', () => {
   });
 
   it('limits the number and length of lines for very large values', () => {
-    const lines = (expectation: Expectation, given: Reply): DiffLine[] =>
-      formatDiff(findDifference(expectation, given) ?? { field: '', expected: 0, actual: 0 });
+    const lines = (expectation: Expectation, actual: Reply): DiffLine[] =>
+      formatDiff(findDifference(expectation, actual) ?? { field: '', expected: 0, actual: 0 });
     const many = lines(
       { equals: Array.from({ length: 5000 }, (_, i) => i) },
-      reply(Array.from({ length: 5000 }, (_, i) => -i - 1)),
+      createReply(Array.from({ length: 5000 }, (_, i) => -i - 1)),
     );
     expect(many.length).to.be.at.most(61);
-    const long = lines({ equals: `${'x'.repeat(50_000)}a` }, reply(`${'x'.repeat(50_000)}b`));
+    const long = lines({ equals: `${'x'.repeat(50_000)}a` }, createReply(`${'x'.repeat(50_000)}b`));
     expect(long.map(({ text }) => text)).to.deep.equal([`…${'x'.repeat(20)}a"`, `…${'x'.repeat(20)}b"`]);
   });
 
   it('escapes control characters that could move the cursor', () => {
-    expect(told({ equals: 'a' }, reply('\u001b[2J\u202e'))).to.deep.equal(['- "a"', '+ "\\u001b[2J\\u202e"']);
+    expect(told({ equals: 'a' }, createReply('\u001b[2J\u202e'))).to.deep.equal(['- "a"', '+ "\\u001b[2J\\u202e"']);
     expect(formatDiff({ field: '', expected: new Phrase('\u001b'), actual: 1 })[0]?.text).to.equal('\\u001b');
   });
 });

@@ -12,13 +12,13 @@ import {
   type ReportStyle,
 } from '../../tui/batch/report-text.js';
 import { errorReply } from '../../tui/session/execute.js';
-import { type Played, play, queueCluster } from './batch-world.js';
+import { type BatchRunResult, createQueueCluster, runBatchText } from './batch-world.js';
 
-const PLAIN: ReportStyle = { colour: false, glyphs: false, columns: 80 };
+const PLAIN_STYLE: ReportStyle = { colour: false, glyphs: false, columns: 80 };
 const ESCAPE = '\u001b[';
 
 /** A batch with everything a report can show. */
-const TEXT = `version: 1
+const SAMPLE_BATCH = `version: 1
 clients:
   - name: one
     steps:
@@ -40,17 +40,17 @@ clients:
 `.replace('- enqueue({"a":1})', `- 'enqueue({"a":1})'`);
 
 /** The lines of a played batch, with times that are always the same. */
-function text({ ended, batch }: Played, style = PLAIN): string[] {
-  return ended.flatMap((one) => formatStep({ ...one, ms: 3 }, batch, style).split('\n'));
+function formatReport({ ended, batch }: BatchRunResult, style = PLAIN_STYLE): string[] {
+  return ended.flatMap((step) => formatStep({ ...step, ms: 3 }, batch, style).split('\n'));
 }
 
 describe('the text report of a batch run', () => {
-  const cluster = () => queueCluster({ sessions: [] });
+  const cluster = () => createQueueCluster({ sessions: [] });
 
   it('prints one line per step, and the location and diff of each failed step', async () => {
-    const played = await play(TEXT, { cluster: cluster() });
+    const batchRun = await runBatchText(SAMPLE_BATCH, { cluster: cluster() });
     const byClient = (name: string) => {
-      const lines = text({ ...played, ended: played.ended.filter(({ client }) => client === name) });
+      const lines = formatReport({ ...batchRun, ended: batchRun.ended.filter(({ client }) => client === name) });
       return lines;
     };
     expect(byClient('one')).to.deep.equal([
@@ -77,22 +77,24 @@ describe('the text report of a batch run', () => {
   it('does not truncate a dequeued value, because the queue no longer has it', async () => {
     const body = `${'x'.repeat(300)}THE-END`;
     const batch = `version: 1\nsteps:\n  - enqueue ${body}\n  - dequeue\n  - enqueue ${body}\n  - {run: dequeue, expect: 5}\n`;
-    const [put, taken, , , ...missed] = text(await play(batch, { cluster: cluster() }));
-    expect(put).to.have.lengthOf(80);
-    expect(taken).to.include('THE-END');
-    expect(missed.join('\n')).to.include(`removed from the queue: ${body}`);
+    const [enqueueLine, dequeueLine, , , ...failedStep] = formatReport(
+      await runBatchText(batch, { cluster: cluster() }),
+    );
+    expect(enqueueLine).to.have.lengthOf(80);
+    expect(dequeueLine).to.include('THE-END');
+    expect(failedStep.join('\n')).to.include(`removed from the queue: ${body}`);
   });
 
   it('prints notes about a reply with the location of the step', async () => {
-    const { ended, batch } = await play('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
-    expect(ended.flatMap((one) => formatStepNotes(one, batch))).to.deep.equal([
+    const { ended, batch } = await runBatchText('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
+    expect(ended.flatMap((step) => formatStepNotes(step, batch))).to.deep.equal([
       'b.txt:1:1: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
     ]);
   });
 
   it('omits the client name if there is one client, and prints the reason for a failure without a diff', async () => {
-    const played = await play('version: 1\nsteps:\n  - {run: size, capture: {x: result.id}}\n');
-    expect(text(played)).to.deep.equal([
+    const batchRun = await runBatchText('version: 1\nsteps:\n  - {run: size, capture: {x: result.id}}\n');
+    expect(formatReport(batchRun)).to.deep.equal([
       'MISS   3.0 ms  size',
       '    b.yaml:3:5  step 1',
       '    cannot capture x: the reply has no field result.id',
@@ -100,10 +102,10 @@ describe('the text report of a batch run', () => {
   });
 
   it('uses colours and symbols only on a terminal, and fits lines to the terminal width', async () => {
-    const played = await play(`version: 1\nsteps: ["enqueue(${'x'.repeat(200)})", {run: size, expect: 5}]\n`);
-    for (const line of text(played)) expect(line.length).to.be.at.most(80);
-    expect(text(played).join('')).not.to.contain(ESCAPE);
-    const [first = '', second = ''] = text(played, { colour: true, glyphs: true, columns: 80 });
+    const batchRun = await runBatchText(`version: 1\nsteps: ["enqueue(${'x'.repeat(200)})", {run: size, expect: 5}]\n`);
+    for (const line of formatReport(batchRun)) expect(line.length).to.be.at.most(80);
+    expect(formatReport(batchRun).join('')).not.to.contain(ESCAPE);
+    const [first = '', second = ''] = formatReport(batchRun, { colour: true, glyphs: true, columns: 80 });
     expect(first)
       .to.match(/^.\[32m✓.\[0m/)
       .and.contain(`${ESCAPE}2m`);
@@ -111,16 +113,18 @@ describe('the text report of a batch run', () => {
   });
 
   it('prints a header and a summary with the totals', async () => {
-    const played = await play(TEXT, { cluster: cluster() });
-    const totals: BatchTotals = { ...played.totals, ms: 1234 };
-    expect(formatBatchHeader(played.batch, 'a temporary cluster of 3 nodes')).to.equal(
+    const batchRun = await runBatchText(SAMPLE_BATCH, { cluster: cluster() });
+    const totals: BatchTotals = { ...batchRun.totals, ms: 1234 };
+    expect(formatBatchHeader(batchRun.batch, 'a temporary cluster of 3 nodes')).to.equal(
       'b: b.yaml on a temporary cluster of 3 nodes',
     );
-    expect(formatBatchSummary(played.batch, totals, PLAIN)).to.equal(
+    expect(formatBatchSummary(batchRun.batch, totals, PLAIN_STYLE)).to.equal(
       'b: 5 of 8 steps in 2 clients passed, 2 failed, 1 not run; 8 commands, 1.2 s',
     );
-    const good = { ...totals, clients: 1, steps: 3, held: 3, missed: 0, skipped: 0 };
-    expect(formatBatchSummary(played.batch, good, PLAIN)).to.equal('b: all 3 steps passed; 8 commands, 1.2 s');
+    const allPassed = { ...totals, clients: 1, steps: 3, held: 3, missed: 0, skipped: 0 };
+    expect(formatBatchSummary(batchRun.batch, allPassed, PLAIN_STYLE)).to.equal(
+      'b: all 3 steps passed; 8 commands, 1.2 s',
+    );
   });
 
   it('formats batch file errors as file:line:column, like a compiler', () => {
@@ -135,12 +139,12 @@ describe('the JSON report of a batch run', () => {
     'command ok result error node group term index ms step client place outcome expected why runs tries'.split(' ');
 
   it('emits one object per step, always with the same keys', async () => {
-    const played = await play(TEXT, { cluster: queueCluster({ sessions: [] }) });
-    const objects = played.ended.map((ended) => JSON.parse(formatStepJson(ended, played.batch)));
+    const batchRun = await runBatchText(SAMPLE_BATCH, { cluster: createQueueCluster({ sessions: [] }) });
+    const objects = batchRun.ended.map((ended) => JSON.parse(formatStepJson(ended, batchRun.batch)));
     expect(objects).to.have.length(7);
     for (const object of objects) expect(Object.keys(object)).to.deep.equal(KEYS);
-    const missed = objects.find(({ command }) => command === 'dequeue');
-    expect(missed).to.deep.include({
+    const failedStep = objects.find(({ command }) => command === 'dequeue');
+    expect(failedStep).to.deep.include({
       ok: false,
       result: { a: 1 },
       error: null,
@@ -152,9 +156,9 @@ describe('the JSON report of a batch run', () => {
       expected: { equals: { a: 2 } },
       runs: 1,
     });
-    const refused = objects.find(({ command }) => command === 'session 4');
-    expect(refused).to.deep.include({ ok: true, expected: { error: 'INVALID' } });
-    expect(refused.error).to.include({ code: 'INVALID' });
+    const rejected = objects.find(({ command }) => command === 'session 4');
+    expect(rejected).to.deep.include({ ok: true, expected: { error: 'INVALID' } });
+    expect(rejected.error).to.include({ code: 'INVALID' });
     expect(objects.find(({ command }) => command === 'sleep 5ms')).to.deep.include({
       ok: true,
       result: null,
@@ -163,7 +167,7 @@ describe('the JSON report of a batch run', () => {
   });
 
   it('ends with the totals, or with the error that prevented the run', async () => {
-    const { totals } = await play('version: 1\nsteps: [size]\n');
+    const { totals } = await runBatchText('version: 1\nsteps: [size]\n');
     const reply = { ...errorReply('run b.yaml', new Error(''), 1), ok: true, error: null };
     const end = JSON.parse(formatSummaryJson(reply, totals));
     expect(Object.keys(end)).to.deep.equal([...KEYS, 'end']);
@@ -172,7 +176,7 @@ describe('the JSON report of a batch run', () => {
       clients: 1,
       steps: 1,
       held: 1,
-      missed: 0,
+      failedStep: 0,
       stopped: 0,
       skipped: 0,
       runs: 1,
@@ -180,7 +184,7 @@ describe('the JSON report of a batch run', () => {
       code: 0,
     });
     expect(JSON.parse(formatSummaryJson(reply, { ...totals, code: 1 }))).to.include({ ok: false });
-    const refused = JSON.parse(formatSummaryJson(errorReply('run b.yaml', new ConcordError('BAD_CONFIG'), 1), null));
-    expect(refused).to.deep.include({ ok: false, result: null, end: true });
+    const rejected = JSON.parse(formatSummaryJson(errorReply('run b.yaml', new ConcordError('BAD_CONFIG'), 1), null));
+    expect(rejected).to.deep.include({ ok: false, result: null, end: true });
   });
 });

@@ -3,14 +3,14 @@ import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { BATCH_LIMITS } from '../../tui/batch/limits.js';
 import { EXIT } from '../../tui/plain/exit-code.js';
-import { type Played, play, queueCluster } from './batch-world.js';
-import { type Asked, bodyOf, untilGivenUp } from './terminal-fakes.js';
+import { type BatchRunResult, createQueueCluster, runBatchText } from './batch-world.js';
+import { bodyOf, type RecordedRequest, untilCancelled } from './terminal-fakes.js';
 
 /** A batch whose only client has these lines under `steps:`. */
-const steps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) => `  ${line}\n`).join('')}`;
+const batchWithSteps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
 /** What was missed: the only miss of a batch. */
-function miss({ ended }: Played) {
+function onlyFailedStep({ ended }: BatchRunResult) {
   const [first, ...more] = ended.filter(({ outcome }) => outcome === 'missed');
   expect(more).to.be.empty;
   if (first === undefined) throw new Error('no step failed');
@@ -19,10 +19,10 @@ function miss({ ended }: Played) {
 
 describe('step execution in batch files', () => {
   it('runs steps in order and stops at the first failed step', async () => {
-    const played = await play(steps('- enqueue(5)', '- run: dequeue', '  expect: 6', '- size'));
-    expect(played.lines).to.deep.equal(['main enqueue(5) held', 'main dequeue missed']);
-    expect(miss(played).difference).to.deep.equal({ field: 'result', expected: 6, actual: 5 });
-    expect(played.totals).to.include({
+    const batchRun = await runBatchText(batchWithSteps('- enqueue(5)', '- run: dequeue', '  expect: 6', '- size'));
+    expect(batchRun.lines).to.deep.equal(['main enqueue(5) held', 'main dequeue missed']);
+    expect(onlyFailedStep(batchRun).difference).to.deep.equal({ field: 'result', expected: 6, actual: 5 });
+    expect(batchRun.totals).to.include({
       clients: 1,
       steps: 3,
       held: 1,
@@ -35,17 +35,21 @@ describe('step execution in batch files', () => {
   });
 
   it('fails a step whose command returns an error, unless the step expects that error', async () => {
-    const cluster = () => queueCluster({ 'queue.size': new ConcordError('NO_LEADER') });
-    expect((await play(steps('- size'), { cluster: cluster() })).totals.code).to.equal(EXIT.failed);
-    const expected = await play(steps('- {run: size, expect: {error: NO_LEADER}}'), { cluster: cluster() });
+    const cluster = () => createQueueCluster({ 'queue.size': new ConcordError('NO_LEADER') });
+    expect((await runBatchText(batchWithSteps('- size'), { cluster: cluster() })).totals.code).to.equal(EXIT.failed);
+    const expected = await runBatchText(batchWithSteps('- {run: size, expect: {error: NO_LEADER}}'), {
+      cluster: cluster(),
+    });
     expect(expected.totals).to.include({ held: 1, code: EXIT.ok });
-    expect((await play(steps('- {run: size, expect: {error: NO_LEADER}}'))).totals.code).to.equal(EXIT.failed);
+    expect((await runBatchText(batchWithSteps('- {run: size, expect: {error: NO_LEADER}}'))).totals.code).to.equal(
+      EXIT.failed,
+    );
   });
 
   it('captures fields of a reply for later steps', async () => {
-    const cluster = queueCluster();
-    const played = await play(
-      steps(
+    const cluster = createQueueCluster();
+    const batchRun = await runBatchText(
+      batchWithSteps(
         '- run: enqueue("a b")',
         '  capture: {id: result.id, where: node}',
         '- run: dequeue',
@@ -56,68 +60,70 @@ describe('step execution in batch files', () => {
       ),
       { cluster },
     );
-    expect(played.totals.code).to.equal(EXIT.ok);
-    expect(cluster.asked.filter(({ name }) => name === 'queue.enqueue').map(bodyOf)).to.deep.equal([
+    expect(batchRun.totals.code).to.equal(EXIT.ok);
+    expect(cluster.requests.filter(({ name }) => name === 'queue.enqueue').map(bodyOf)).to.deep.equal([
       'a b',
       { id: 1, body: 'a b', at: 'n1' },
     ]);
   });
 
   it('substitutes a captured value even if it is null', async () => {
-    const cluster = queueCluster();
+    const cluster = createQueueCluster();
     const captured = ['- {run: dequeue, capture: {body: result}}', `- enqueue(\${body})`];
-    const played = await play(steps(...captured), { cluster });
-    expect(played.lines).to.deep.equal(['main dequeue held', 'main enqueue(null) held']);
-    expect(cluster.asked.filter(({ name }) => name === 'queue.enqueue').map(bodyOf)).to.deep.equal([null]);
+    const batchRun = await runBatchText(batchWithSteps(...captured), { cluster });
+    expect(batchRun.lines).to.deep.equal(['main dequeue held', 'main enqueue(null) held']);
+    expect(cluster.requests.filter(({ name }) => name === 'queue.enqueue').map(bodyOf)).to.deep.equal([null]);
   });
 
   for (const name of ['__proto__', 'constructor', 'toString'])
     it(`sets and captures a variable named ${name}`, async () => {
-      const [given, captured] = [queueCluster(), queueCluster()];
-      await play(`${steps(`- enqueue(\${${name}})`)}vars: {${name}: 7}\n`, { cluster: given });
+      const [withVariable, captured] = [createQueueCluster(), createQueueCluster()];
+      await runBatchText(`${batchWithSteps(`- enqueue(\${${name}})`)}vars: {${name}: 7}\n`, { cluster: withVariable });
       const capture = `- {run: enqueue(5), capture: {${name}: result.id}}`;
-      await play(steps(capture, `- enqueue(\${${name}})`), { cluster: captured });
-      const bodies = [given, captured].map(({ asked }) =>
-        asked.filter((one) => one.name === 'queue.enqueue').map(bodyOf),
+      await runBatchText(batchWithSteps(capture, `- enqueue(\${${name}})`), { cluster: captured });
+      const bodies = [withVariable, captured].map(({ requests }) =>
+        requests.filter((request) => request.name === 'queue.enqueue').map(bodyOf),
       );
       expect(bodies).to.deep.equal([[7], [5, 1]]);
     });
 
   it('substitutes variables in field paths', async () => {
-    const played = await play(
-      steps(
+    const batchRun = await runBatchText(
+      batchWithSteps(
         '- {run: groups, capture: {leader: result.s0.leader}}',
         `- {run: nodes, capture: {state: "result.\${leader}.state"}, expect: {field: "result.\${leader}.role", equals: leader}}`,
         `- {run: "enqueue(\${state})"}`,
         '- {run: dequeue, expect: up}',
       ),
     );
-    expect(played.totals, played.lines.join('\n')).to.include({ held: 4, code: EXIT.ok });
+    expect(batchRun.totals, batchRun.lines.join('\n')).to.include({ held: 4, code: EXIT.ok });
   });
 
   it('fails a step if the field to capture is missing or the captures exceed the size limit', async () => {
-    const nothing = await play(steps('- run: size', '  capture: {x: result.id}'));
-    expect(miss(nothing).reason).to.equal('cannot capture x: the reply has no field result.id');
+    const missingField = await runBatchText(batchWithSteps('- run: size', '  capture: {x: result.id}'));
+    expect(onlyFailedStep(missingField).reason).to.equal('cannot capture x: the reply has no field result.id');
     const large = 'x'.repeat(900_000);
-    const cluster = queueCluster({ 'queue.size': large });
+    const cluster = createQueueCluster({ 'queue.size': large });
     const captures = ['a', 'b', 'c'].map((name) => `- {run: size, capture: {${name}: result}}`);
-    const much = await play(steps(...captures), { cluster });
-    expect(much.totals).to.include({ held: 2, missed: 1, code: EXIT.failed });
-    expect(miss(much).reason).to.contain(String(BATCH_LIMITS.captured_bytes_max));
+    const tooLarge = await runBatchText(batchWithSteps(...captures), { cluster });
+    expect(tooLarge.totals).to.include({ held: 2, missed: 1, code: EXIT.failed });
+    expect(onlyFailedStep(tooLarge).reason).to.contain(String(BATCH_LIMITS.captured_bytes_max));
   });
 
   it('repeats a step with a counter and a delay, and reports it once', async () => {
-    const cluster = queueCluster();
-    const played = await play(steps(`- run: enqueue(job-\${i})`, '  repeat: 3', '  pace: 10ms'), { cluster });
-    expect(cluster.asked.map(bodyOf)).to.deep.equal(['job-1', 'job-2', 'job-3']);
-    expect(played.ended).to.have.length(1);
-    expect(played.ended[0]).to.include({ runs: 3 });
-    expect(played.totals).to.include({ runs: 3, ms: 20 });
+    const cluster = createQueueCluster();
+    const batchRun = await runBatchText(batchWithSteps(`- run: enqueue(job-\${i})`, '  repeat: 3', '  pace: 10ms'), {
+      cluster,
+    });
+    expect(cluster.requests.map(bodyOf)).to.deep.equal(['job-1', 'job-2', 'job-3']);
+    expect(batchRun.ended).to.have.length(1);
+    expect(batchRun.ended[0]).to.include({ runs: 3 });
+    expect(batchRun.totals).to.include({ runs: 3, ms: 20 });
   });
 
   it('repeats the steps of a `do` block together, and reports each once', async () => {
-    const played = await play(
-      steps(
+    const batchRun = await runBatchText(
+      batchWithSteps(
         '- repeat: 3',
         '  do:',
         `    - enqueue(\${i})`,
@@ -126,7 +132,7 @@ describe('step execution in batch files', () => {
         `      expect: \${i}`,
       ),
     );
-    expect(played.ended.map(({ reply, runs }) => [reply.command, runs])).to.deep.equal([
+    expect(batchRun.ended.map(({ reply, runs }) => [reply.command, runs])).to.deep.equal([
       ['enqueue(3)', 3],
       ['size', 3],
       ['dequeue', 3],
@@ -134,15 +140,18 @@ describe('step execution in batch files', () => {
   });
 
   it('reports a step once even if repeats are nested', async () => {
-    const cluster = queueCluster();
-    const played = await play(steps('- repeat: 2', '  do:', `    - {run: "enqueue(\${i})", repeat: 3}`), { cluster });
-    expect(cluster.asked.map(bodyOf)).to.deep.equal([1, 2, 3, 1, 2, 3]);
-    expect(played.ended.map(({ runs }) => runs)).to.deep.equal([6]);
+    const cluster = createQueueCluster();
+    const batchRun = await runBatchText(
+      batchWithSteps('- repeat: 2', '  do:', `    - {run: "enqueue(\${i})", repeat: 3}`),
+      { cluster },
+    );
+    expect(cluster.requests.map(bodyOf)).to.deep.equal([1, 2, 3, 1, 2, 3]);
+    expect(batchRun.ended.map(({ runs }) => runs)).to.deep.equal([6]);
   });
 
   it('reports every step of a repeated block if one of them fails', async () => {
-    const played = await play(
-      steps(
+    const batchRun = await runBatchText(
+      batchWithSteps(
         '- repeat: 5',
         '  do:',
         '    - size',
@@ -151,247 +160,276 @@ describe('step execution in batch files', () => {
         '      expect: {below: 3}',
       ),
     );
-    expect(played.ended.map(({ reply, runs, outcome }) => [reply.command, runs, outcome])).to.deep.equal([
+    expect(batchRun.ended.map(({ reply, runs, outcome }) => [reply.command, runs, outcome])).to.deep.equal([
       ['size', 3, 'held'],
       ['enqueue(3)', 3, 'held'],
       ['size', 3, 'missed'],
     ]);
-    expect(played.totals).to.include({ steps: 3, held: 2, missed: 1, skipped: 0, runs: 9 });
+    expect(batchRun.totals).to.include({ steps: 3, held: 2, missed: 1, skipped: 0, runs: 9 });
   });
 
   it('retries a step until its expectation is met or the `within` time expires', async () => {
     let size = 0;
-    const cluster = queueCluster({ 'queue.size': () => ++size });
-    const played = await play(steps('- {run: size, within: 5s, expect: 4}'), { cluster });
-    expect(played.ended[0]).to.include({ outcome: 'held', lastRunAttempts: 4, runs: 1 });
-    const never = await play(steps('- {run: size, within: 100ms, expect: a}'), { cluster: queueCluster() });
-    expect(miss(never).lastRunAttempts).to.be.within(2, 5);
-    expect(miss(never).difference).to.include({ expected: 'a', actual: 0 });
-    expect(never.totals.ms).to.be.at.most(100);
+    const cluster = createQueueCluster({ 'queue.size': () => ++size });
+    const batchRun = await runBatchText(batchWithSteps('- {run: size, within: 5s, expect: 4}'), { cluster });
+    expect(batchRun.ended[0]).to.include({ outcome: 'held', lastRunAttempts: 4, runs: 1 });
+    const neverMet = await runBatchText(batchWithSteps('- {run: size, within: 100ms, expect: a}'), {
+      cluster: createQueueCluster(),
+    });
+    expect(onlyFailedStep(neverMet).lastRunAttempts).to.be.within(2, 5);
+    expect(onlyFailedStep(neverMet).difference).to.include({ expected: 'a', actual: 0 });
+    expect(neverMet.totals.ms).to.be.at.most(100);
   });
 
   it('reports the last response of a failed step, not the timeout of its final attempt', async () => {
     let asked = 0;
-    const cluster = queueCluster({
-      'queue.size': ({ options }: Asked) => {
+    const cluster = createQueueCluster({
+      'queue.size': ({ options }: RecordedRequest) => {
         asked++;
         return (options?.timeout_ms ?? 0) < 50 ? new ConcordError('DEADLINE', 'no answer within 2 ms') : 7;
       },
     });
-    const missed = miss(await play(steps('- {run: size, within: 100ms, expect: 9}'), { cluster }));
+    const missed = onlyFailedStep(
+      await runBatchText(batchWithSteps('- {run: size, within: 100ms, expect: 9}'), { cluster }),
+    );
     expect(missed.reply.result).to.equal(7);
     expect(missed.difference).to.deep.include({ expected: 9, actual: 7 });
     expect(missed.lastRunAttempts).to.equal(asked);
   });
 
   it('limits the timeout of a command to the remaining `within` time', async () => {
-    const cluster = queueCluster();
-    await play(steps('- {run: size, within: 100ms}', '- {run: size, within: 1h}', '- size --timeout 3s'), { cluster });
-    expect(cluster.asked.map(({ options }) => options?.timeout_ms)).to.deep.equal([100, 5000, 3000]);
+    const cluster = createQueueCluster();
+    await runBatchText(
+      batchWithSteps('- {run: size, within: 100ms}', '- {run: size, within: 1h}', '- size --timeout 3s'),
+      { cluster },
+    );
+    expect(cluster.requests.map(({ options }) => options?.timeout_ms)).to.deep.equal([100, 5000, 3000]);
   });
 
   it('fails a step whose expectation is met only after the `within` time', async () => {
-    let pass = (_ms: number) => {};
-    const cluster = queueCluster({
+    let advanceClock = (_ms: number) => {};
+    const cluster = createQueueCluster({
       'queue.size': () => {
-        pass(2000);
+        advanceClock(2000);
         return 0;
       },
     });
-    const clock = (way: typeof pass) => {
-      pass = way;
+    const clock = (advance: typeof advanceClock) => {
+      advanceClock = advance;
     };
-    const played = await play(steps('- {run: size, within: 1s}'), { cluster, clock });
-    expect(miss(played).reason).to.equal('the expectation was met only after 2.0 s, later than `within` allows');
-    expect(played.totals.code).to.equal(EXIT.failed);
+    const batchRun = await runBatchText(batchWithSteps('- {run: size, within: 1s}'), { cluster, clock });
+    expect(onlyFailedStep(batchRun).reason).to.equal(
+      'the expectation was met only after 2.0 s, later than `within` allows',
+    );
+    expect(batchRun.totals.code).to.equal(EXIT.failed);
   });
 
   it('does not retry a command after an indefinite error', async () => {
-    const cluster = queueCluster({ 'queue.enqueue': new ConcordError('TIMEOUT') });
-    const played = await play(steps('- {run: enqueue 5, within: 5s}'), { cluster });
-    expect(miss(played).lastRunAttempts).to.equal(1);
-    expect(played.totals.code).to.equal(EXIT.unknown);
-    const definite = queueCluster({ 'queue.enqueue': new ConcordError('NO_LEADER') });
+    const cluster = createQueueCluster({ 'queue.enqueue': new ConcordError('TIMEOUT') });
+    const batchRun = await runBatchText(batchWithSteps('- {run: enqueue 5, within: 5s}'), { cluster });
+    expect(onlyFailedStep(batchRun).lastRunAttempts).to.equal(1);
+    expect(batchRun.totals.code).to.equal(EXIT.unknown);
+    const definite = createQueueCluster({ 'queue.enqueue': new ConcordError('NO_LEADER') });
     expect(
-      miss(await play(steps('- {run: enqueue 5, within: 1s}'), { cluster: definite })).lastRunAttempts,
+      onlyFailedStep(await runBatchText(batchWithSteps('- {run: enqueue 5, within: 1s}'), { cluster: definite }))
+        .lastRunAttempts,
     ).to.be.greaterThan(5);
   });
 
   it('runs commands that control nodes, such as `kill`', async () => {
-    const played = await play(steps('- kill n2', '- {run: kill n9, expect: {error: UNKNOWN_NODE}}'));
-    expect(played.ended[0]?.reply.result).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
-    expect(played.totals.code).to.equal(EXIT.ok);
+    const batchRun = await runBatchText(batchWithSteps('- kill n2', '- {run: kill n9, expect: {error: UNKNOWN_NODE}}'));
+    expect(batchRun.ended[0]?.reply.result).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
+    expect(batchRun.totals.code).to.equal(EXIT.ok);
   });
 
   it('waits for the duration of a `sleep` step', async () => {
-    const played = await play(steps('- sleep: 2s'));
-    expect(played.lines).to.deep.equal(['main sleep 2000ms held']);
-    expect(played.totals).to.include({ ms: 2000, runs: 0 });
+    const batchRun = await runBatchText(batchWithSteps('- sleep: 2s'));
+    expect(batchRun.lines).to.deep.equal(['main sleep 2000ms held']);
+    expect(batchRun.totals).to.include({ ms: 2000, runs: 0 });
   });
 
   it('continues a plain text batch after a failure, unless it is set to stop on errors', async () => {
-    const cluster = () => queueCluster({ 'queue.dequeue': new ConcordError('NO_LEADER') });
-    const played = await play('dequeue\nsize\n', { file: 'b.txt', cluster: cluster() });
-    expect(played.lines).to.deep.equal(['main dequeue missed', 'main size held']);
-    expect(played.totals.code).to.equal(EXIT.failed);
-    const stopped = await play('dequeue\nsize\n', { file: 'b.txt', cluster: cluster(), stopOnError: true });
+    const cluster = () => createQueueCluster({ 'queue.dequeue': new ConcordError('NO_LEADER') });
+    const batchRun = await runBatchText('dequeue\nsize\n', { file: 'b.txt', cluster: cluster() });
+    expect(batchRun.lines).to.deep.equal(['main dequeue missed', 'main size held']);
+    expect(batchRun.totals.code).to.equal(EXIT.failed);
+    const stopped = await runBatchText('dequeue\nsize\n', { file: 'b.txt', cluster: cluster(), stopOnError: true });
     expect(stopped.lines).to.deep.equal(['main dequeue missed']);
   });
 });
 
 describe('`finally` steps in batch files', () => {
-  const last = 'finally:\n  - {run: size, expect: 9}\n  - dequeue\n';
+  const finallySection = 'finally:\n  - {run: size, expect: 9}\n  - dequeue\n';
 
   it('runs every `finally` step after a failure, even if an earlier `finally` step fails', async () => {
-    const played = await play(`${steps('- enqueue(5)', '- {run: size, expect: 7}', '- size')}${last}`);
-    expect(played.lines).to.deep.equal([
+    const batchRun = await runBatchText(
+      `${batchWithSteps('- enqueue(5)', '- {run: size, expect: 7}', '- size')}${finallySection}`,
+    );
+    expect(batchRun.lines).to.deep.equal([
       'main enqueue(5) held',
       'main size missed',
       'main size missed',
       'main dequeue held',
     ]);
-    expect(played.totals).to.include({ skipped: 1, code: EXIT.failed });
+    expect(batchRun.totals).to.include({ skipped: 1, code: EXIT.failed });
   });
 
   it('skips a step that needs a variable that was never captured', async () => {
-    const text = `${steps('- {run: size, expect: 7}', '- {run: size, capture: {n: result}}')}finally:\n  - enqueue(\${n})\n  - dequeue\n`;
-    const played = await play(text);
-    expect(played.lines).to.deep.equal(['main size missed', 'main dequeue held']);
-    expect(played.totals.skipped).to.equal(2);
+    const text = `${batchWithSteps('- {run: size, expect: 7}', '- {run: size, capture: {n: result}}')}finally:\n  - enqueue(\${n})\n  - dequeue\n`;
+    const batchRun = await runBatchText(text);
+    expect(batchRun.lines).to.deep.equal(['main size missed', 'main dequeue held']);
+    expect(batchRun.totals.skipped).to.equal(2);
   });
 
   it('runs the steps after one interrupt, but stops at a second interrupt', async () => {
-    const cluster = () => queueCluster({ 'queue.dequeue': untilGivenUp });
-    const text = `${steps('- dequeue --wait 1h', '- size')}finally:\n  - size\n  - dequeue --wait 1h\n`;
-    const played = await play(text, {
+    const cluster = () => createQueueCluster({ 'queue.dequeue': untilCancelled });
+    const text = `${batchWithSteps('- dequeue --wait 1h', '- size')}finally:\n  - size\n  - dequeue --wait 1h\n`;
+    const batchRun = await runBatchText(text, {
       cluster: cluster(),
       interrupts: (once, twice) => {
         setImmediate(once);
         setImmediate(() => setImmediate(twice));
       },
     });
-    expect(played.lines).to.deep.equal([
+    expect(batchRun.lines).to.deep.equal([
       'main dequeue --wait 1h stopped',
       'main size held',
       'main dequeue --wait 1h stopped',
     ]);
-    expect(played.totals).to.include({ stopped: 2, missed: 0, skipped: 1, code: EXIT.interrupted });
+    expect(batchRun.totals).to.include({ stopped: 2, missed: 0, skipped: 1, code: EXIT.interrupted });
   });
 
   it('skips the steps if no other step has run', async () => {
-    const played = await play(`${steps('- size')}${last}`, { interrupts: (once) => once() });
-    expect(played.ended).to.be.empty;
-    expect(played.totals).to.include({ skipped: 3, code: EXIT.interrupted });
+    const batchRun = await runBatchText(`${batchWithSteps('- size')}${finallySection}`, {
+      interrupts: (once) => once(),
+    });
+    expect(batchRun.ended).to.be.empty;
+    expect(batchRun.totals).to.include({ skipped: 3, code: EXIT.interrupted });
   });
 });
 
 describe('multiple clients in a batch file', () => {
-  const clients = (...lines: string[]) => `version: 1\nclients:\n${lines.map((line) => `  ${line}\n`).join('')}`;
+  const batchWithClients = (...lines: string[]) =>
+    `version: 1\nclients:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
   it('runs clients in parallel, each with its own session and variables', async () => {
     const asked: string[] = [];
-    const cluster = queueCluster();
-    const played = await play(
-      clients(`- {name: a, count: 2, steps: ["enqueue(\${client}/\${index})"]}`, '- {name: b, steps: [size, size]}'),
+    const cluster = createQueueCluster();
+    const batchRun = await runBatchText(
+      batchWithClients(
+        `- {name: a, count: 2, steps: ["enqueue(\${client}/\${index})"]}`,
+        '- {name: b, steps: [size, size]}',
+      ),
       {
         cluster,
         onContext: (client) => asked.push(client),
       },
     );
     expect(asked.slice(0, 3)).to.deep.equal(['a-1', 'a-2', 'b']);
-    expect(cluster.asked.filter(({ name }) => name === 'queue.enqueue').map(bodyOf)).to.deep.equal(['a-1/1', 'a-2/2']);
-    expect(played.totals).to.include({ clients: 3, steps: 4, held: 4 });
+    expect(cluster.requests.filter(({ name }) => name === 'queue.enqueue').map(bodyOf)).to.deep.equal([
+      'a-1/1',
+      'a-2/2',
+    ]);
+    expect(batchRun.totals).to.include({ clients: 3, steps: 4, held: 4 });
   });
 
   it('disconnects the client that a `vanish` step names', async () => {
-    const gone: string[] = [];
-    const text = clients('- {name: a, steps: [size, {vanish: b}, {vanish: a}, size]}', '- {name: b}');
-    const played = await play(text, { onVanish: (client) => gone.push(client) });
-    expect(gone).to.deep.equal(['b', 'a']);
-    expect(played.lines).to.deep.equal(['a size held', 'a vanish b held', 'a vanish a held', 'a size held']);
+    const vanished: string[] = [];
+    const text = batchWithClients('- {name: a, steps: [size, {vanish: b}, {vanish: a}, size]}', '- {name: b}');
+    const batchRun = await runBatchText(text, { onVanish: (client) => vanished.push(client) });
+    expect(vanished).to.deep.equal(['b', 'a']);
+    expect(batchRun.lines).to.deep.equal(['a size held', 'a vanish b held', 'a vanish a held', 'a size held']);
   });
 
   it('runs a step in the session of the client that `as` names', async () => {
     const asked: string[] = [];
-    const text = clients(
+    const text = batchWithClients(
       '- {name: a, steps: [{run: size, as: b}, {as: b, do: [size, {run: size, as: a}]}]}',
       '- {name: b}',
     );
-    await play(text, { onContext: (client) => asked.push(client) });
+    await runBatchText(text, { onContext: (client) => asked.push(client) });
     expect(asked).to.deep.equal(['b', 'b', 'a']);
   });
 
   it('continues other clients after one fails, unless the run is set to stop on errors', async () => {
-    const text = clients(
+    const text = batchWithClients(
       '- {name: a, steps: [{run: size, expect: 5}, size]}',
       '- {name: b, steps: [{sleep: 1s}, size]}',
     );
-    const played = await play(text);
-    expect(played.lines).to.deep.equal(['a size missed', 'b sleep 1000ms held', 'b size held']);
-    const stopped = await play(text, { stopOnError: true });
+    const batchRun = await runBatchText(text);
+    expect(batchRun.lines).to.deep.equal(['a size missed', 'b sleep 1000ms held', 'b size held']);
+    const stopped = await runBatchText(text, { stopOnError: true });
     expect(stopped.lines).to.deep.equal(['a size missed', 'b sleep 1000ms stopped']);
     expect(stopped.totals).to.include({ missed: 1, stopped: 1, skipped: 2, code: EXIT.failed });
   });
 
   it('holds clients at a barrier until all have arrived, on every repetition', async () => {
-    const cluster = queueCluster();
-    const text = clients(
+    const cluster = createQueueCluster();
+    const text = batchWithClients(
       `- {name: a, count: 2, steps: [{repeat: 3, do: ["enqueue(\${i})", {barrier: x}]}]}`,
       `- {name: b, steps: [{repeat: 3, do: [{sleep: 1s}, "enqueue(\${i})", {barrier: x}]}]}`,
     );
-    const played = await play(text, { cluster });
-    expect(played.totals.code).to.equal(EXIT.ok);
-    expect(cluster.asked.map((asked: Asked) => bodyOf(asked))).to.deep.equal([1, 1, 1, 2, 2, 2, 3, 3, 3]);
+    const batchRun = await runBatchText(text, { cluster });
+    expect(batchRun.totals.code).to.equal(EXIT.ok);
+    expect(cluster.requests.map((asked: RecordedRequest) => bodyOf(asked))).to.deep.equal([1, 1, 1, 2, 2, 2, 3, 3, 3]);
   });
 
   it('fails a barrier step if another client has ended without reaching the barrier', async () => {
-    const text = clients(
+    const text = batchWithClients(
       '- {name: a, steps: [{run: size, expect: 5}, {barrier: x}]}',
       '- {name: b, steps: [{barrier: x}, size]}',
     );
-    const played = await play(text);
-    expect(played.lines).to.deep.equal(['a size missed', 'b barrier x missed']);
-    expect(played.ended[1]?.reason).to.equal('client a ended before it reached barrier x');
-    const early = clients(
+    const batchRun = await runBatchText(text);
+    expect(batchRun.lines).to.deep.equal(['a size missed', 'b barrier x missed']);
+    expect(batchRun.ended[1]?.reason).to.equal('client a ended before it reached barrier x');
+    const early = batchWithClients(
       '- {name: a, steps: [{barrier: x}]}',
       '- {name: b, steps: [{repeat: 2, do: [{barrier: x}]}]}',
     );
-    expect((await play(early)).ended.at(-1)?.reason).to.equal('client a ended before it reached barrier x');
+    expect((await runBatchText(early)).ended.at(-1)?.reason).to.equal('client a ended before it reached barrier x');
   });
 
   it('reports a deadlock if clients wait for each other at different barriers', async () => {
-    const text = clients(
+    const text = batchWithClients(
       '- {name: a, steps: [{barrier: x}, {barrier: y}]}',
       '- {name: b, steps: [{barrier: y}, {barrier: x}]}',
     );
-    const played = await play(text);
-    expect(played.totals).to.include({ missed: 2, code: EXIT.failed });
-    expect(played.ended[0]?.reason).to.equal('deadlock: the clients are waiting for each other at different barriers');
+    const batchRun = await runBatchText(text);
+    expect(batchRun.totals).to.include({ missed: 2, code: EXIT.failed });
+    expect(batchRun.ended[0]?.reason).to.equal(
+      'deadlock: the clients are waiting for each other at different barriers',
+    );
   });
 
   it('releases clients from barriers on an interrupt', async () => {
-    const cluster = queueCluster({ 'queue.dequeue': untilGivenUp });
-    const text = clients('- {name: a, steps: [{barrier: x}]}', '- {name: b, steps: [dequeue --wait 1h, {barrier: x}]}');
-    const played = await play(text, { cluster, interrupts: (once) => setImmediate(() => setImmediate(once)) });
-    expect(played.lines).to.deep.equal(['a barrier x stopped', 'b dequeue --wait 1h stopped']);
-    expect(played.totals.code).to.equal(EXIT.interrupted);
+    const cluster = createQueueCluster({ 'queue.dequeue': untilCancelled });
+    const text = batchWithClients(
+      '- {name: a, steps: [{barrier: x}]}',
+      '- {name: b, steps: [dequeue --wait 1h, {barrier: x}]}',
+    );
+    const batchRun = await runBatchText(text, {
+      cluster,
+      interrupts: (once) => setImmediate(() => setImmediate(once)),
+    });
+    expect(batchRun.lines).to.deep.equal(['a barrier x stopped', 'b dequeue --wait 1h stopped']);
+    expect(batchRun.totals.code).to.equal(EXIT.interrupted);
   });
 });
 
 describe('the exit code of a batch run', () => {
   const code = async (error: ConcordError, line = '- size') => {
-    const cluster = queueCluster({ 'queue.size': error, 'queue.enqueue': error });
-    return (await play(steps(line), { cluster })).totals.code;
+    const cluster = createQueueCluster({ 'queue.size': error, 'queue.enqueue': error });
+    return (await runBatchText(batchWithSteps(line), { cluster })).totals.code;
   };
 
   it('uses the exit code of the most severe step outcome', async () => {
-    expect((await play(steps('- size'))).totals.code).to.equal(EXIT.ok);
+    expect((await runBatchText(batchWithSteps('- size'))).totals.code).to.equal(EXIT.ok);
     expect(await code(new ConcordError('NO_LEADER'))).to.equal(EXIT.failed);
     expect(await code(new ConcordError('UNREACHABLE'))).to.equal(EXIT.unreachable);
     expect(await code(new ConcordError('TIMEOUT'), '- enqueue 5')).to.equal(EXIT.unknown);
     expect(await code(new ConcordError('TIMEOUT'), '- {run: size, expect: {error: TIMEOUT}}')).to.equal(EXIT.ok);
-    expect((await play(steps('- size'), { cluster: new ConcordError('START_FAILED') })).totals.code).to.equal(
-      EXIT.unreachable,
-    );
+    expect(
+      (await runBatchText(batchWithSteps('- size'), { cluster: new ConcordError('START_FAILED') })).totals.code,
+    ).to.equal(EXIT.unreachable);
   });
 });

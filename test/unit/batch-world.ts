@@ -8,10 +8,18 @@ import type { BatchTotals, StepResult } from '../../tui/batch/ended.js';
 import { parseBatch } from '../../tui/batch/read.js';
 import { runBatch } from '../../tui/batch/run-batch.js';
 import type { CommandContext } from '../../tui/session/call.js';
-import { type Answers, type Asked, bodyOf, contextOf, FakeCluster, FakeKeeper, statusBut } from './terminal-fakes.js';
+import {
+  bodyOf,
+  createContext,
+  FakeCluster,
+  FakeSupervisor,
+  type PresetResponses,
+  type RecordedRequest,
+  statusWithout,
+} from './terminal-fakes.js';
 
 /** What a played batch came to. */
-export interface Played {
+export interface BatchRunResult {
   readonly batch: Batch;
   readonly ended: readonly StepResult[];
   readonly totals: BatchTotals;
@@ -20,12 +28,12 @@ export interface Played {
 }
 
 /** How it is played. */
-export interface PlayOptions {
+export interface BatchHarnessOptions {
   readonly cluster?: FakeCluster | ConcordError;
   readonly stopOnError?: boolean;
   readonly file?: string;
   /** Called before the first step, with the ways to interrupt once and twice. */
-  readonly interrupts?: (once: () => void, twice: () => void) => void;
+  readonly interrupts?: (interruptOnce: () => void, interruptAgain: () => void) => void;
   /** Gets the way to let time pass besides. */
   readonly clock?: (pass: (ms: number) => void) => void;
   /** Told of each session that is asked for. */
@@ -35,33 +43,33 @@ export interface PlayOptions {
 }
 
 /** Plays the batch in `text`, YAML unless the file is said to be another. */
-export async function play(text: string, options: PlayOptions = {}): Promise<Played> {
+export async function runBatchText(text: string, options: BatchHarnessOptions = {}): Promise<BatchRunResult> {
   const batch = parseBatch(text, options.file ?? 'b.yaml', { set: new Map() });
   const [interrupt, hurry] = [new AbortController(), new AbortController()];
   options.interrupts?.(
     () => interrupt.abort(),
     () => hurry.abort(),
   );
-  const time = new JumpingClock();
-  options.clock?.((ms) => time.pass(ms));
-  const shared = contextOf(options.cluster ?? queueCluster(), new FakeKeeper());
+  const fakeClock = new InstantSleepClock();
+  options.clock?.((ms) => fakeClock.advance(ms));
+  const shared = createContext(options.cluster ?? createQueueCluster(), new FakeSupervisor());
   const contexts = new Map<string, CommandContext>();
   const ended: StepResult[] = [];
   const totals = await runBatch(batch, {
     context: (client) => {
       options.onContext?.(client);
-      const known = contexts.get(client) ?? { ...shared };
-      contexts.set(client, known);
-      return known;
+      const clientContext = contexts.get(client) ?? { ...shared };
+      contexts.set(client, clientContext);
+      return clientContext;
     },
     vanish: (client) => {
       options.onVanish?.(client);
     },
-    report: (one) => {
-      ended.push(one);
-      return !(options.stopOnError === true && one.outcome === 'missed');
+    report: (step) => {
+      ended.push(step);
+      return !(options.stopOnError === true && step.outcome === 'missed');
     },
-    clock: time,
+    clock: fakeClock,
     interrupt: interrupt.signal,
     forceStop: hurry.signal,
   });
@@ -70,32 +78,32 @@ export async function play(text: string, options: PlayOptions = {}): Promise<Pla
 }
 
 /** A cluster whose queue is a list, for real; `more` answers come first. */
-export function queueCluster(more: Answers = {}): FakeCluster {
+export function createQueueCluster(overrides: PresetResponses = {}): FakeCluster {
   const bodies: unknown[] = [];
   return new FakeCluster({
-    'queue.enqueue': (asked: Asked) => bodies.push(bodyOf(asked)),
+    'queue.enqueue': (request: RecordedRequest) => bodies.push(bodyOf(request)),
     'queue.dequeue': () => (bodies.length === 0 ? null : [1, encode(bodies.shift())]),
     'queue.size': () => bodies.length,
-    status: statusBut(),
-    ...more,
+    status: statusWithout(),
+    ...overrides,
   });
 }
 
 /** A clock that jumps to the end of every pause. */
-class JumpingClock implements BatchClock {
+class InstantSleepClock implements BatchClock {
   #now = 0;
 
   now(): number {
     return this.#now;
   }
 
-  pass(ms: number): void {
+  advance(ms: number): void {
     this.#now += ms;
   }
 
   async sleep(ms: number, signal: AbortSignal): Promise<void> {
     // Others get their turn, as in a real pause.
     await new Promise((resolve) => setImmediate(resolve));
-    if (!signal.aborted) this.pass(ms);
+    if (!signal.aborted) this.advance(ms);
   }
 }

@@ -29,15 +29,15 @@ const FIGURES = {
 };
 
 /** Measures two depths, with these rates at the second one, turn by turn. */
-function contender(name: string, rates: number[], measured: string[] = []): Contender {
+function createContender(name: string, rates: number[], measured: string[] = []): Contender {
   return {
     ...{ name, version: '1.2.3', command: 'write', nodes: 3, durable: 'majority' },
-    async measure(tell) {
+    async measure(report) {
       const per_second = rates.shift();
       if (per_second === undefined) throw new Error(`${name} is gone`);
       measured.push(name);
-      tell({ ...FIGURES, in_flight: 1, per_second: 7 } as unknown as LoadResult);
-      tell({ ...FIGURES, in_flight: 64, per_second } as unknown as LoadResult);
+      report({ ...FIGURES, in_flight: 1, per_second: 7 } as unknown as LoadResult);
+      report({ ...FIGURES, in_flight: 64, per_second } as unknown as LoadResult);
     },
   };
 }
@@ -45,12 +45,15 @@ function contender(name: string, rates: number[], measured: string[] = []): Cont
 describe('benchmark comparison of servers', () => {
   it('measures the servers in alternation, and reports the median of their runs', async () => {
     const measured: string[] = [];
-    const begun: string[] = [];
+    const started: string[] = [];
     const runs = new ComparisonRuns();
-    const all = [contender('Concord', [900, 100, 200], measured), contender('etcd', [50, 70, 60], measured)];
-    await runInterleaved(all, 3, runs, ({ name }, turn) => begun.push(`${turn} ${name}`));
+    const all = [
+      createContender('Concord', [900, 100, 200], measured),
+      createContender('etcd', [50, 70, 60], measured),
+    ];
+    await runInterleaved(all, 3, runs, ({ name }, round) => started.push(`${round} ${name}`));
     expect(measured).to.deep.equal(['Concord', 'etcd', 'Concord', 'etcd', 'Concord', 'etcd']);
-    expect(begun.slice(0, 3)).to.deep.equal(['1 Concord', '1 etcd', '2 Concord']);
+    expect(started.slice(0, 3)).to.deep.equal(['1 Concord', '1 etcd', '2 Concord']);
     const medians = runs.medians();
     expect(medians.map(({ in_flight, server, per_second }) => [in_flight, server, per_second])).to.deep.equal([
       [1, 'Concord', 7],
@@ -63,11 +66,14 @@ describe('benchmark comparison of servers', () => {
 
   it('keeps earlier measurements if a server fails, and ignores an interrupted run', async () => {
     const runs = new ComparisonRuns();
-    const failure = await runInterleaved([contender('a', [10, 30]), contender('b', [5])], 2, runs, () => {}).catch(
-      String,
-    );
+    const failure = await runInterleaved(
+      [createContender('a', [10, 30]), createContender('b', [5])],
+      2,
+      runs,
+      () => {},
+    ).catch(String);
     expect(failure).to.contain('b is gone');
-    const last = contender('c', []);
+    const last = createContender('c', []);
     runs.add(last, { ...FIGURES, in_flight: 64, per_second: 1, interrupted: true } as unknown as LoadResult);
     const rates = runs.medians().filter(({ in_flight }) => in_flight === 64);
     expect(rates.map(({ server, per_second }) => [server, per_second])).to.deep.equal([
@@ -78,19 +84,23 @@ describe('benchmark comparison of servers', () => {
 
   it('shows the servers side by side in 80 columns, with their durability and any warnings', () => {
     const runs = new ComparisonRuns();
-    const redis: Contender = { ...contender('Redis', []), version: '7.0.15', nodes: 1, durable: 'memory' };
+    const redis: Contender = { ...createContender('Redis', []), version: '7.0.15', nodes: 1, durable: 'memory' };
     const failed = { errors: 3, error_codes: { UNREACHABLE: 1, INVALID: 2 }, elections: 2, client_core_share: 0.97 };
-    runs.add(contender('Concord', []), { ...FIGURES, in_flight: 65_536, per_second: 87_500 } as unknown as LoadResult);
+    runs.add(createContender('Concord', []), {
+      ...FIGURES,
+      in_flight: 65_536,
+      per_second: 87_500,
+    } as unknown as LoadResult);
     runs.add(redis, { ...FIGURES, in_flight: 65_536, per_second: 1_234_567, ...failed } as unknown as LoadResult);
-    const text = formatBenchReport(runs.medians(), false);
-    for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(80);
-    expect(text).to.match(/^ +65536 +Concord +87500 +1235 +2346 +0\.5 +0\.25 +0$/m);
-    expect(text).to.match(/^Concord +1\.2\.3 +write +3 +on the disks of a majority$/m);
-    expect(text).to.match(/^Redis +7\.0\.15 +write +1 +in memory only$/m);
-    expect(text).to.contain('! Redis, 65536 in flight: 3 commands failed: 1 UNREACHABLE, 2 INVALID');
-    expect(text).to.contain('! Redis, 65536 in flight: the load generator may be the bottleneck');
-    expect(text).to.contain('! Redis, 65536 in flight: 2 elections');
-    expect(text).to.not.contain('! Concord');
+    const encodeShortString = formatBenchReport(runs.medians(), false);
+    for (const line of encodeShortString.split('\n')) expect(line.length, line).to.be.at.most(80);
+    expect(encodeShortString).to.match(/^ +65536 +Concord +87500 +1235 +2346 +0\.5 +0\.25 +0$/m);
+    expect(encodeShortString).to.match(/^Concord +1\.2\.3 +write +3 +on the disks of a majority$/m);
+    expect(encodeShortString).to.match(/^Redis +7\.0\.15 +write +1 +in memory only$/m);
+    expect(encodeShortString).to.contain('! Redis, 65536 in flight: 3 commands failed: 1 UNREACHABLE, 2 INVALID');
+    expect(encodeShortString).to.contain('! Redis, 65536 in flight: the load generator may be the bottleneck');
+    expect(encodeShortString).to.contain('! Redis, 65536 in flight: 2 elections');
+    expect(encodeShortString).to.not.contain('! Concord');
   });
 
   it('rejects --connect, because the benchmark starts every server', () => {
@@ -101,7 +111,7 @@ describe('benchmark comparison of servers', () => {
 });
 
 /** Has a server listen for the time of `work`. */
-async function listening<T>(server: Server, work: (address: string) => Promise<T>): Promise<T> {
+async function withListeningServer<T>(server: Server, work: (address: string) => Promise<T>): Promise<T> {
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   try {
     return await work(`127.0.0.1:${(server.address() as AddressInfo).port}`);
@@ -125,15 +135,20 @@ describe('the write workload for other servers', () => {
   });
 
   it('empties a server that retains every write before it is full, and cleans up at the end', async () => {
-    const done: string[] = [];
-    const did = (what: string) => async () => void done.push(what);
-    const keeping = { write: did('write'), purge: did('empty'), cleanUp: did('leave'), close: () => {} };
-    const load = new WriteWorkload([keeping, keeping], 4 << 20);
+    const actions: string[] = [];
+    const recordCall = (action: string) => async () => void actions.push(action);
+    const retainingWriter = {
+      write: recordCall('write'),
+      purge: recordCall('empty'),
+      cleanUp: recordCall('leave'),
+      close: () => {},
+    };
+    const load = new WriteWorkload([retainingWriter, retainingWriter], 4 << 20);
     expect(load.calls_max).to.equal(128);
     await load.drain();
     await load.cleanUp();
-    expect(done).to.deep.equal(['empty', 'leave']);
-    expect(new WriteWorkload([{ write: did('write'), close: () => {} }], 4 << 20).calls_max).to.equal(
+    expect(actions).to.deep.equal(['empty', 'leave']);
+    expect(new WriteWorkload([{ write: recordCall('write'), close: () => {} }], 4 << 20).calls_max).to.equal(
       Number.POSITIVE_INFINITY,
     );
   });
@@ -154,18 +169,18 @@ describe('the benchmark client for Redis', () => {
         setImmediate(() => socket.write('lowed\r\n+OK\r\n'));
       });
     });
-    await listening(server, async (address) => {
+    await withListeningServer(server, async (address) => {
       const writer = await connectRedis(address, 4);
-      const answers = await Promise.allSettled(['a', 'key', 'b'].map((key) => writer.write(key)));
+      const responses = await Promise.allSettled(['a', 'key', 'b'].map((key) => writer.write(key)));
       expect(received).to.equal(expected);
-      expect(answers.map(({ status }) => status)).to.deep.equal(['fulfilled', 'rejected', 'fulfilled']);
-      expect(answers[1]).to.have.nested.property('reason.message').that.contains('OOM command not allowed');
+      expect(responses.map(({ status }) => status)).to.deep.equal(['fulfilled', 'rejected', 'fulfilled']);
+      expect(responses[1]).to.have.nested.property('reason.message').that.contains('OOM command not allowed');
       writer.close();
     });
   });
 
   it('fails with UNREACHABLE if the connection closes or cannot be opened', async () => {
-    const gone = await listening(
+    const closed = await withListeningServer(
       createServer((socket) => socket.on('data', () => socket.destroy())),
       async (address) => {
         const writer = await connectRedis(address, 4);
@@ -175,7 +190,7 @@ describe('the benchmark client for Redis', () => {
         return address;
       },
     );
-    expect(await connectRedis(gone, 4).catch(({ code }) => code)).to.equal('UNREACHABLE');
+    expect(await connectRedis(closed, 4).catch(({ code }) => code)).to.equal('UNREACHABLE');
   });
 });
 
@@ -199,11 +214,11 @@ describe('the benchmark client for etcd', () => {
         stream.end(Buffer.alloc(5));
       });
     });
-    await listening(server as unknown as Server, async (address) => {
+    await withListeningServer(server as unknown as Server, async (address) => {
       const writer = await connectEtcd(address, 300);
       await writer.write('key');
-      const refused = await writer.write('full').catch((error) => error);
-      expect(refused).to.have.property('message').that.contains('no space');
+      const rejection = await writer.write('full').catch((error) => error);
+      expect(rejection).to.have.property('message').that.contains('no space');
       writer.close();
       expect(await writer.write('late').catch(({ code }) => code)).to.equal('UNREACHABLE');
     });
@@ -214,13 +229,13 @@ describe('the benchmark client for etcd', () => {
   });
 
   it('finds the leader from the metrics of the nodes', async () => {
-    const metrics = (leads: number) =>
+    const metrics = (isLeader: number) =>
       createHttpServer((_, response) => {
         response.setHeader('connection', 'close');
-        response.end(`# TYPE etcd_server_is_leader gauge\netcd_server_is_leader ${leads}\n`);
+        response.end(`# TYPE etcd_server_is_leader gauge\netcd_server_is_leader ${isLeader}\n`);
       });
-    await listening(metrics(0), (follower) =>
-      listening(metrics(1), async (leader) => {
+    await withListeningServer(metrics(0), (follower) =>
+      withListeningServer(metrics(1), async (leader) => {
         expect(await findEtcdLeader([follower, leader])).to.equal(leader);
       }),
     );
@@ -229,12 +244,12 @@ describe('the benchmark client for etcd', () => {
 
 describe('the benchmark client for ZooKeeper', () => {
   /** An answer with its length; the first one, to a session, looks different and is only counted. */
-  const answer = (request: number, outcome: number) => {
-    const made = Buffer.alloc(20);
-    made.writeInt32BE(16);
-    made.writeInt32BE(request, 4);
-    made.writeInt32BE(outcome, 16);
-    return made;
+  const encodeResponse = (request: number, outcome: number) => {
+    const buffer = Buffer.alloc(20);
+    buffer.writeInt32BE(16);
+    buffer.writeInt32BE(request, 4);
+    buffer.writeInt32BE(outcome, 16);
+    return buffer;
   };
 
   it('opens a session, creates a key and sets its value', async () => {
@@ -246,15 +261,15 @@ describe('the benchmark client for ZooKeeper', () => {
         received = Buffer.concat([received, Buffer.from(chunk)]);
         while (received.length >= 4 && received.length >= 4 + received.readInt32BE()) {
           const end = 4 + received.readInt32BE();
-          const whole = answer(frames.length, outcomes[frames.length] ?? 0);
+          const response = encodeResponse(frames.length, outcomes[frames.length] ?? 0);
           frames.push(received.subarray(4, end));
           received = received.subarray(end);
-          socket.write(whole.subarray(0, 7));
-          setImmediate(() => socket.write(whole.subarray(7)));
+          socket.write(response.subarray(0, 7));
+          setImmediate(() => socket.write(response.subarray(7)));
         }
       });
     });
-    await listening(server, async (address) => {
+    await withListeningServer(server, async (address) => {
       const writer = await connectZookeeper(address, 4);
       // That it is there already is as good.
       await writer.createKey?.('a');
@@ -269,12 +284,12 @@ describe('the benchmark client for ZooKeeper', () => {
   });
 
   it('finds the leader with the `srvr` command', async () => {
-    const node = (mode: string) =>
+    const createMockServer = (mode: string) =>
       createServer((socket) =>
-        socket.once('data', (asked) => socket.end(`${asked}` === 'srvr' ? `Mode: ${mode}\n` : '')),
+        socket.once('data', (request) => socket.end(`${request}` === 'srvr' ? `Mode: ${mode}\n` : '')),
       );
-    await listening(node('follower'), (follower) =>
-      listening(node('leader'), async (leader) => {
+    await withListeningServer(createMockServer('follower'), (follower) =>
+      withListeningServer(createMockServer('leader'), async (leader) => {
         expect(await findZookeeperLeader([follower, leader])).to.equal(leader);
       }),
     );
@@ -291,10 +306,10 @@ describe('the benchmark client for RabbitMQ', () => {
     const content = [0, kind, 0, id, ...fields];
     return Buffer.from([1, 0, 1, 0, 0, 0, content.length, ...content, 0xce]);
   };
-  const text = (value: string) => [value.length, ...Buffer.from(value)];
+  const encodeShortString = (value: string) => [value.length, ...Buffer.from(value)];
   const ack = (message: number, isMultiple = false) => method(60, 80, ...[0, 0, 0, 0, 0, 0, 0, message], +isMultiple);
   /** Answers what a client calls as RabbitMQ does, but for what `answer` knows better. */
-  const node = (frames: Frame[], answer: (called: string) => Buffer | undefined = () => undefined) =>
+  const createMockServer = (frames: Frame[], override: (methodId: string) => Buffer | undefined = () => undefined) =>
     createServer((socket) => {
       let received = Buffer.alloc(0);
       socket.on('error', () => {});
@@ -313,27 +328,27 @@ describe('the benchmark client for RabbitMQ', () => {
           frames.push(frame);
           if (frame.type !== 1) continue;
           const [kind, id] = [frame.content.readUInt16BE(0), frame.content.readUInt16BE(2)];
-          const known = answer(`${kind}.${id}`);
-          if (known !== undefined) socket.write(known);
+          const customResponse = override(`${kind}.${id}`);
+          if (customResponse !== undefined) socket.write(customResponse);
           // Start-ok is followed by tune, tune-ok by nothing, and so is a message; other answers have the next number.
           else if (kind === 10 && id === 11) socket.write(method(10, 30, 7, 0xff, 0, 2, 0, 0, 0, 60));
           else if (id !== 31 && kind !== 60) socket.write(method(kind, id + 1));
         }
       });
     });
-  const called = (frames: readonly Frame[], kind: number, id: number) =>
+  const methodFrames = (frames: readonly Frame[], kind: number, id: number) =>
     frames.filter(({ type, content }) => type === 1 && content[1] === kind && content[3] === id);
 
   it('publishes persistent messages, and handles single and cumulative confirms', async () => {
     const frames: Frame[] = [];
     let published = 0;
-    const answers = Buffer.concat([method(60, 120, 0, 0, 0, 0, 0, 0, 0, 2, 0), ack(3), ack(5, true)]);
-    const server = node(frames, (method) => {
+    const responses = Buffer.concat([method(60, 120, 0, 0, 0, 0, 0, 0, 0, 2, 0), ack(3), ack(5, true)]);
+    const server = createMockServer(frames, (method) => {
       if (method !== '60.40') return undefined;
       published++;
-      return published === 5 ? answers : Buffer.alloc(0);
+      return published === 5 ? responses : Buffer.alloc(0);
     });
-    await listening(server, async (address) => {
+    await withListeningServer(server, async (address) => {
       const writer = await connectRabbitmq(address, 4);
       const order: number[] = [];
       const writes = [1, 2, 3, 4, 5].map((i) => writer.write('any').finally(() => order.push(i)));
@@ -351,14 +366,14 @@ describe('the benchmark client for RabbitMQ', () => {
     // Four bytes, and delivery mode 2.
     expect(header).to.equal('\0\x3c\0\0\0\0\0\0\0\0\0\x04\x10\0\x02');
     expect(body).to.equal('xxxx');
-    expect(called(frames, 50, 30)).to.have.length(1);
-    expect(called(frames, 50, 40)).to.have.length(1);
+    expect(methodFrames(frames, 50, 30)).to.have.length(1);
+    expect(methodFrames(frames, 50, 40)).to.have.length(1);
   });
 
   it('splits a large message into several frames', async () => {
     const frames: Frame[] = [];
-    await listening(
-      node(frames, (method) => (method === '60.40' ? ack(1) : undefined)),
+    await withListeningServer(
+      createMockServer(frames, (method) => (method === '60.40' ? ack(1) : undefined)),
       async (address) => {
         const writer = await connectRabbitmq(address, 300_000);
         await writer.write('any');
@@ -373,26 +388,30 @@ describe('the benchmark client for RabbitMQ', () => {
 
   it('uses the node that declares the queue as leader, and checks that the other nodes know the queue', async () => {
     const [leader, follower]: [Frame[], Frame[]] = [[], []];
-    await listening(node(leader), (one) =>
-      listening(node(follower), async (other) => expect(await declareRabbitmqQueue([one, other])).to.equal(one)),
+    await withListeningServer(createMockServer(leader), (firstAddress) =>
+      withListeningServer(createMockServer(follower), async (secondAddress) =>
+        expect(await declareRabbitmqQueue([firstAddress, secondAddress])).to.equal(firstAddress),
+      ),
     );
-    const [made, asked] = [leader, follower].map((frames) => called(frames, 50, 10)[0]?.content);
-    expect(made?.toString('latin1')).to.contain('x-queue-typeS\0\0\0\x06quorum');
+    const [declareFrame, request] = [leader, follower].map((frames) => methodFrames(frames, 50, 10)[0]?.content);
+    expect(declareFrame?.toString('latin1')).to.contain('x-queue-typeS\0\0\0\x06quorum');
     // Durable; and only if it is there.
-    expect([made?.[12], asked?.[12]]).to.deep.equal([2, 3]);
-    const unknown = method(20, 40, 1, 148, ...text('NOT_FOUND - no queue'), 0, 50, 0, 10);
-    const alone = node([], (method) => (method === '50.10' ? unknown : undefined));
-    await listening(node([]), (one) =>
-      listening(alone, async (other) =>
-        expect(await declareRabbitmqQueue([one, other]).catch(({ message }) => message)).to.contain('NOT_FOUND'),
+    expect([declareFrame?.[12], request?.[12]]).to.deep.equal([2, 3]);
+    const unknown = method(20, 40, 1, 148, ...encodeShortString('NOT_FOUND - no queue'), 0, 50, 0, 10);
+    const serverWithoutQueue = createMockServer([], (method) => (method === '50.10' ? unknown : undefined));
+    await withListeningServer(createMockServer([]), (firstAddress) =>
+      withListeningServer(serverWithoutQueue, async (secondAddress) =>
+        expect(await declareRabbitmqQueue([firstAddress, secondAddress]).catch(({ message }) => message)).to.contain(
+          'NOT_FOUND',
+        ),
       ),
     );
   });
 
   it('fails with the reason if the server blocks publishers, and with UNREACHABLE if the connection closes', async () => {
-    const blocked = method(10, 60, ...text('low on memory'));
-    await listening(
-      node([], (method) => (method === '60.40' ? blocked : undefined)),
+    const blocked = method(10, 60, ...encodeShortString('low on memory'));
+    await withListeningServer(
+      createMockServer([], (method) => (method === '60.40' ? blocked : undefined)),
       async (address) => {
         const writer = await connectRabbitmq(address, 4);
         const failures = [];
@@ -401,8 +420,8 @@ describe('the benchmark client for RabbitMQ', () => {
         expect(failures[1]).to.equal(failures[0]);
       },
     );
-    const gone = createServer((socket) => socket.on('data', () => socket.destroy()));
-    const address = await listening(gone, async (address) => {
+    const closed = createServer((socket) => socket.on('data', () => socket.destroy()));
+    const address = await withListeningServer(closed, async (address) => {
       expect(await connectRabbitmq(address, 4).catch(({ code }) => code)).to.equal('UNREACHABLE');
       return address;
     });
@@ -462,25 +481,25 @@ describe('server processes for benchmark comparisons', () => {
   });
 
   /** Has this program be the redis-server that is held. */
-  async function holding(
+  async function withFakeRedis(
     program: string,
     work: (hold: (signal: AbortSignal) => Promise<HostedServers>) => Promise<void>,
   ) {
-    const folder = mkdtempSync(join(tmpdir(), 'mock-server-'));
-    const usual = process.env['PATH'];
-    writeFileSync(join(folder, 'redis-server'), `#!${process.execPath}\n${program};\n`, { mode: 0o755 });
-    process.env['PATH'] = `${folder}:${usual}`;
+    const directory = mkdtempSync(join(tmpdir(), 'mock-server-'));
+    const originalPath = process.env['PATH'];
+    writeFileSync(join(directory, 'redis-server'), `#!${process.execPath}\n${program};\n`, { mode: 0o755 });
+    process.env['PATH'] = `${directory}:${originalPath}`;
     const redis = OTHER_SERVERS.filter(({ id }) => id === 'redis');
     await work((signal) => startServers(redis, signal)).finally(() => {
-      process.env['PATH'] = usual;
-      rmSync(folder, { recursive: true });
+      process.env['PATH'] = originalPath;
+      rmSync(directory, { recursive: true });
     });
   }
 
   it('runs the servers under a supervising process, and stops them when that process ends', async () => {
     const listen =
       "require('net').createServer().listen(process.argv[process.argv.indexOf('--port') + 1], '127.0.0.1')";
-    await holding(listen, async (hold) => {
+    await withFakeRedis(listen, async (hold) => {
       const interruption = new AbortController();
       const held = await hold(interruption.signal);
       // What is measured by then is told first.
@@ -495,7 +514,7 @@ describe('server processes for benchmark comparisons', () => {
   it('stops the servers if the benchmark is interrupted before they listen', async () => {
     const file = join(mkdtempSync(join(tmpdir(), 'mock-pid-')), 'pid');
     const idle = `require('fs').writeFileSync('${file}', String(process.pid)); setInterval(() => {}, 1000)`;
-    await holding(idle, async (hold) => {
+    await withFakeRedis(idle, async (hold) => {
       const interruption = new AbortController();
       const code = hold(interruption.signal).catch((error) => error.code);
       while (!existsSync(file) || readFileSync(file, 'utf8') === '') await sleep(20);
@@ -518,8 +537,8 @@ describe('server processes for benchmark comparisons', () => {
     expect(value('--initial-cluster')).to.equal('e1=http://h:2,e2=http://h:4');
     const own = [value('--name'), value('--listen-client-urls'), value('--listen-peer-urls'), value('--data-dir')];
     expect(own).to.deep.equal(['e2', 'http://h:3', 'http://h:4', '/data']);
-    const settingsOf = (wanted: string, given: NodeLayout) =>
-      OTHER_SERVERS.find(({ id }) => id === wanted)?.createSettings(given);
+    const settingsOf = (serverId: string, serverPlace: NodeLayout) =>
+      OTHER_SERVERS.find(({ id }) => id === serverId)?.createSettings(serverPlace);
     const zookeeper = settingsOf('zookeeper', { ...place, addresses: [addresses.flat(), ['h:5', 'h:6', 'h:7']] });
     expect(zookeeper?.files?.['myid']).to.equal('2');
     expect(zookeeper?.files?.['zoo.cfg']?.split('\n')).to.include.members([

@@ -40,8 +40,8 @@ describe('process statistics from /proc', () => {
     if (process.platform !== 'linux') return;
     const machine = readMachineCpu_us() ?? Number.NaN;
     const before = readProcessCpu(process.pid)?.user_us ?? Number.NaN;
-    const own = readOwnCpu().user_us;
-    while (readOwnCpu().user_us - own < 100_000);
+    const ownStart_us = readOwnCpu().user_us;
+    while (readOwnCpu().user_us - ownStart_us < 100_000);
     expect((readProcessCpu(process.pid)?.user_us ?? Number.NaN) - before).to.be.greaterThan(50_000);
     expect((readMachineCpu_us() ?? Number.NaN) - machine).to.be.greaterThan(50_000);
     expect(readRssAnon(process.pid)).to.be.within(1 << 20, process.memoryUsage().rss);
@@ -60,56 +60,65 @@ describe('process statistics from /proc', () => {
 });
 
 const cpu = (user_us: number, system_us = 0) => ({ user_us, system_us });
-const told = (uptime_ms: number, syncs: number, elections = 1, user_us = 0): NodeCounters => ({
+const nodeMetrics = (uptime_ms: number, syncs: number, elections = 1, user_us = 0): NodeCounters => ({
   uptime_ms,
   cpu: cpu(user_us),
   syncs,
   elections,
 });
 
-function mark(at_ms: number, parts: Partial<UsageSample>): UsageSample {
+function createSample(at_ms: number, parts: Partial<UsageSample>): UsageSample {
   return { at_ms, clientCpu: cpu(0), cpuByLocalNode: new Map(), machine_us: null, countersByNode: new Map(), ...parts };
 }
 
 describe('resource usage between two samples', () => {
   it('reports CPU time per process and for the rest of the machine', () => {
-    const from = mark(1000, {
+    const from = createSample(1000, {
       clientCpu: cpu(10, 1),
       cpuByLocalNode: new Map([['n1', cpu(100, 50)]]),
       machine_us: 1000,
     });
-    const to = mark(3000, { clientCpu: cpu(40, 3), cpuByLocalNode: new Map([['n1', cpu(160, 90)]]), machine_us: 1500 });
+    const to = createSample(3000, {
+      clientCpu: cpu(40, 3),
+      cpuByLocalNode: new Map([['n1', cpu(160, 90)]]),
+      machine_us: 1500,
+    });
     const { ms, clientCpu, cpuByNode, others_us } = usageBetween(from, to);
     expect([ms, clientCpu, cpuByNode.get('n1')]).to.deep.equal([2000, cpu(30, 2), cpu(60, 40)]);
     expect(others_us).to.equal(500 - 32 - 100);
   });
 
   it('falls back to the metrics and uptime of a node if /proc has no data for it', () => {
-    const from = mark(0, { countersByNode: new Map([['n1', told(5000, 100, 1, 1000)]]), machine_us: 0 });
-    const to = mark(1000, { countersByNode: new Map([['n1', told(7000, 300, 1, 5000)]]), machine_us: 700 });
+    const from = createSample(0, { countersByNode: new Map([['n1', nodeMetrics(5000, 100, 1, 1000)]]), machine_us: 0 });
+    const to = createSample(1000, {
+      countersByNode: new Map([['n1', nodeMetrics(7000, 300, 1, 5000)]]),
+      machine_us: 700,
+    });
     const { cpuByNode, syncs, others_us } = usageBetween(from, to);
     expect([cpuByNode.get('n1'), syncs.get('n1')]).to.deep.equal([cpu(2000), 100]);
     expect(others_us).to.equal(700);
   });
 
   it('omits a node that restarted or did not respond, but counts its elections', () => {
-    const from = mark(0, { countersByNode: new Map([['n1', told(9000, 50, 4)]]) });
-    const to = mark(1000, {
+    const from = createSample(0, { countersByNode: new Map([['n1', nodeMetrics(9000, 50, 4)]]) });
+    const to = createSample(1000, {
       countersByNode: new Map([
-        ['n1', told(500, 10, 2)],
-        ['n2', told(9000, 10, 1)],
+        ['n1', nodeMetrics(500, 10, 2)],
+        ['n2', nodeMetrics(9000, 10, 1)],
       ]),
     });
     expect([...usageBetween(from, to).syncs]).to.deep.equal([]);
     expect(countElections(from, to)).to.equal(3);
-    const calm = mark(0, { countersByNode: new Map([['n1', told(9000, 50, 4)]]) });
-    expect(countElections(calm, mark(1, { countersByNode: new Map([['n1', told(9001, 50, 4)]]) }))).to.equal(0);
+    const withoutRestart = createSample(0, { countersByNode: new Map([['n1', nodeMetrics(9000, 50, 4)]]) });
+    expect(
+      countElections(withoutRestart, createSample(1, { countersByNode: new Map([['n1', nodeMetrics(9001, 50, 4)]]) })),
+    ).to.equal(0);
   });
 
   it('sums the usage of two intervals', () => {
     const part = usageBetween(
-      mark(0, { countersByNode: new Map([['n1', told(1, 0)]]), machine_us: 0 }),
-      mark(100, { clientCpu: cpu(5), countersByNode: new Map([['n1', told(101, 7)]]), machine_us: 50 }),
+      createSample(0, { countersByNode: new Map([['n1', nodeMetrics(1, 0)]]), machine_us: 0 }),
+      createSample(100, { clientCpu: cpu(5), countersByNode: new Map([['n1', nodeMetrics(101, 7)]]), machine_us: 50 }),
     );
     const sum = addUsage(part, part);
     expect([sum.ms, sum.clientCpu, sum.syncs.get('n1'), sum.others_us]).to.deep.equal([200, cpu(10), 14, 90]);
@@ -169,21 +178,21 @@ const SETTING = {
 
 describe('the results of a load benchmark', () => {
   it('includes throughput, latency quantiles and CPU time per command', () => {
-    const figures = summarizeLoad(SETTING, SAMPLE);
-    expect(figures).to.deep.include({ ...SETTING, seconds: 0.5, commands: 1000, per_second: 2000, max_ms: 10 });
-    expect(figures.p50_ms).to.be.within(5, 5.1);
-    expect(figures.p99_ms).to.be.within(9.9, 10);
-    expect(figures.cpu_us).to.deep.equal({ client: 6, leader: 10, followers: { n1: 4.5, n3: 5 } });
-    expect(figures.cpu_user_us).to.deep.equal({ client: 4, leader: 7, followers: { n1: 4.5, n3: 5 } });
-    expect(figures.cpu_system_us).to.deep.equal({ client: 2, leader: 3, followers: { n1: 0, n3: 0 } });
-    expect(figures).to.deep.include({ client_core_share: 0.012, other_cores: 0.5, syncs_per_s: { n2: 200 } });
+    const results = summarizeLoad(SETTING, SAMPLE);
+    expect(results).to.deep.include({ ...SETTING, seconds: 0.5, commands: 1000, per_second: 2000, max_ms: 10 });
+    expect(results.p50_ms).to.be.within(5, 5.1);
+    expect(results.p99_ms).to.be.within(9.9, 10);
+    expect(results.cpu_us).to.deep.equal({ client: 6, leader: 10, followers: { n1: 4.5, n3: 5 } });
+    expect(results.cpu_user_us).to.deep.equal({ client: 4, leader: 7, followers: { n1: 4.5, n3: 5 } });
+    expect(results.cpu_system_us).to.deep.equal({ client: 2, leader: 3, followers: { n1: 0, n3: 0 } });
+    expect(results).to.deep.include({ client_core_share: 0.012, other_cores: 0.5, syncs_per_s: { n2: 200 } });
   });
 
   it('includes cycles and handover latency if locks are shared', () => {
-    const figures = summarizeLoad({ ...SETTING, bench: 'lock', names: 4 }, { ...SAMPLE, handOvers: LATENCIES });
-    expect(figures.hand_over_p50_ms).to.equal(figures.p50_ms);
+    const results = summarizeLoad({ ...SETTING, bench: 'lock', names: 4 }, { ...SAMPLE, handOvers: LATENCIES });
+    expect(results.hand_over_p50_ms).to.equal(results.p50_ms);
     expect(summarizeLoad(SETTING, SAMPLE).hand_over_p50_ms).to.equal(null);
-    const text = formatBenchReport([figures], false);
+    const text = formatBenchReport([results], false);
     expect(text).to.include('lock acquire and release cycles, 4 shared locks');
     expect(text).to.include('cycles/s').and.to.include('handed over p50 ms');
   });
@@ -195,14 +204,14 @@ describe('the results of a load benchmark', () => {
   });
 
   it('has the same keys even if nothing could be measured', () => {
-    const nothing: LoadSample = {
+    const emptySample: LoadSample = {
       ...SAMPLE,
       latencies: new LatencyHistogram(),
       usage: { ms: 500, clientCpu: cpu(0), cpuByNode: new Map(), syncs: new Map(), others_us: null },
       leader: '',
       finalRssAnonBytes: new Map(),
     };
-    const empty = summarizeLoad(SETTING, nothing);
+    const empty = summarizeLoad(SETTING, emptySample);
     expect(empty).to.have.all.keys(Object.keys(summarizeLoad(SETTING, SAMPLE)));
     expect(JSON.parse(JSON.stringify(empty))).to.deep.equal(empty);
     expect(empty.cpu_us).to.deep.equal({ client: 0, leader: null, followers: {} });
@@ -214,16 +223,16 @@ describe('the results of a load benchmark', () => {
       ['TIMEOUT', 2],
       ['QUEUE_FULL', 1],
     ]);
-    const figures = summarizeLoad(SETTING, { ...SAMPLE, failures, elections: 1, interrupted: true });
-    expect(figures).to.deep.include({ errors: 3, error_codes: { QUEUE_FULL: 1, TIMEOUT: 2 }, elections: 1 });
-    const text = formatBenchReport([figures], false);
+    const results = summarizeLoad(SETTING, { ...SAMPLE, failures, elections: 1, interrupted: true });
+    expect(results).to.deep.include({ errors: 3, error_codes: { QUEUE_FULL: 1, TIMEOUT: 2 }, elections: 1 });
+    const text = formatBenchReport([results], false);
     expect(text).to.contain('! 64 in flight: 3 commands failed: 1 QUEUE_FULL, 2 TIMEOUT');
     expect(text).to.contain('! 64 in flight: 1 elections').and.contain('interrupted');
   });
 });
 
 /** Figures as large as they get. */
-const BROAD: LoadResult = {
+const WIDEST_RESULTS: LoadResult = {
   ...summarizeLoad({ ...SETTING, in_flight: 65_536, slow_disk_ms: 1000, clients: 64, size: 999_936 }, SAMPLE),
   ...{ per_second: 123_456, p50_ms: 4321.123, p99_ms: 4999.123, p999_ms: 5000.123, elections: 12, errors: 1000 },
   cpu_us: { client: 1412.25, leader: 2881.33, followers: { n1: 1749.5, n3: 1705.5 } },
@@ -237,7 +246,7 @@ const BROAD: LoadResult = {
 
 describe('benchmark report tables', () => {
   it('prints one row per pipeline depth within 80 columns', () => {
-    const text = formatBenchReport([BROAD, summarizeLoad(SETTING, SAMPLE)], true);
+    const text = formatBenchReport([WIDEST_RESULTS, summarizeLoad(SETTING, SAMPLE)], true);
     for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(COLUMNS);
     const lines = text.split('\n');
     expect(lines[0]).to.contain('999936 B').and.contain('64 clients');
@@ -274,7 +283,7 @@ describe('benchmark report tables', () => {
   });
 
   it('prints one row per node of an idle benchmark', () => {
-    const figures: IdleResult = {
+    const results: IdleResult = {
       ...{
         bench: 'idle',
         rest: 40,
@@ -286,14 +295,14 @@ describe('benchmark report tables', () => {
       ...{ other_cores: null, syncs_per_s: { n1: 0, n2: 0 }, rss_anon_bytes: { n1: 30 << 20 }, elections: 0 },
       ...{ load_before: 1, load_after: 1 },
     };
-    const lines = formatBenchReport([figures], false).split('\n');
+    const lines = formatBenchReport([results], false).split('\n');
     expect(lines[2]).to.match(/^n1 +1 +30 +0$/);
     expect(lines[3]).to.match(/^n2 +1\.5 +- +0$/);
     expect(lines[4]).to.equal('total CPU 2.5 % of one core; elections 0; other processes - cores');
   });
 
   it('prints one row per cache or job queue scenario, and omits latencies that are too short to measure', () => {
-    const one = {
+    const common = {
       bench: 'cache',
       in_flight: 1,
       size: 256,
@@ -305,15 +314,15 @@ describe('benchmark report tables', () => {
     } as const;
     const lines = formatBenchReport(
       [
-        { ...one, what: 'hits', per_second: 9000, p50_ms: null, p99_ms: null },
-        { ...one, what: 'misses', per_second: 10, p50_ms: 1.2, p99_ms: 2 },
+        { ...common, what: 'hits', per_second: 9000, p50_ms: null, p99_ms: null },
+        { ...common, what: 'misses', per_second: 10, p50_ms: 1.2, p99_ms: 2 },
       ],
       false,
     ).split('\n');
     expect(lines[0]).to.equal('values of 256 B, 3 s each');
     expect(lines[2]).to.match(/^hits +1 +9000 +- +-/);
     expect(lines[3]).to.match(/^misses +1 +10 +1\.2 +2/);
-    const work = { ...one, bench: 'work', what: 'taken', per_second: 9, p50_ms: null, p99_ms: null } as const;
+    const work = { ...common, bench: 'work', what: 'taken', per_second: 9, p50_ms: null, p99_ms: null } as const;
     expect(formatBenchReport([work], false)).to.match(/^messages of 256 B, 3 s each\n/);
     expect(formatBenchReport([work, { ...work, cpu_us: 21.5 }], false)).to.match(
       /CPU us.*\n.* - {2}1,1\n.* 21\.5 {2}1,1$/,
@@ -326,7 +335,7 @@ describe('benchmark report tables', () => {
 });
 
 describe('the cluster readiness check of a benchmark', () => {
-  const view = (leader: string, applied: number, last = 7, term = 2) => ({
+  const createNodeStatus = (leader: string, applied: number, last = 7, term = 2) => ({
     groups: {
       s0: {
         ...{ leader, term, applied, last },
@@ -348,13 +357,13 @@ describe('the cluster readiness check of a benchmark', () => {
   });
 
   it('requires all nodes to agree on the leader, the term and the applied index', () => {
-    expect(hasConverged([view('n1', 7), view('n1', 7)], 's0')).to.equal(true);
-    expect(hasConverged([view('n1', 7), view('n2', 7)], 's0')).to.equal(false);
-    expect(hasConverged([view('', 7), view('', 7)], 's0')).to.equal(false);
-    expect(hasConverged([view('n1', 7), view('n1', 7, 7, 3)], 's0')).to.equal(false);
-    expect(hasConverged([view('n1', 7), view('n1', 6)], 's0')).to.equal(false);
-    expect(hasConverged([view('n1', 6, 6), view('n1', 7)], 's0')).to.equal(false);
-    expect(hasConverged([view('n1', 7), null], 's0')).to.equal(false);
-    expect(hasConverged([view('n1', 7)], 'c')).to.equal(false);
+    expect(hasConverged([createNodeStatus('n1', 7), createNodeStatus('n1', 7)], 's0')).to.equal(true);
+    expect(hasConverged([createNodeStatus('n1', 7), createNodeStatus('n2', 7)], 's0')).to.equal(false);
+    expect(hasConverged([createNodeStatus('', 7), createNodeStatus('', 7)], 's0')).to.equal(false);
+    expect(hasConverged([createNodeStatus('n1', 7), createNodeStatus('n1', 7, 7, 3)], 's0')).to.equal(false);
+    expect(hasConverged([createNodeStatus('n1', 7), createNodeStatus('n1', 6)], 's0')).to.equal(false);
+    expect(hasConverged([createNodeStatus('n1', 6, 6), createNodeStatus('n1', 7)], 's0')).to.equal(false);
+    expect(hasConverged([createNodeStatus('n1', 7), null], 's0')).to.equal(false);
+    expect(hasConverged([createNodeStatus('n1', 7)], 'c')).to.equal(false);
   });
 });

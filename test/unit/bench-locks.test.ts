@@ -6,53 +6,53 @@ import { LockWorkload } from '../../tui/bench/lock-load.js';
 /** A cluster whose locks are granted, and taken back, when they are told to. */
 class FakeLocks {
   /** Names in the order in which they were asked for. */
-  readonly asked: string[] = [];
-  readonly #grants: (() => void)[] = [];
-  readonly #ends: (() => void)[] = [];
+  readonly requestedNames: string[] = [];
+  readonly #pendingGrants: (() => void)[] = [];
+  readonly #pendingReleases: (() => void)[] = [];
 
   /** As far as the load knows a cluster. */
   get cluster(): Cluster {
-    const later = (turns: (() => void)[], value?: unknown) =>
-      new Promise((resolve) => turns.push(() => resolve(value)));
+    const defer = (pending: (() => void)[], value?: unknown) =>
+      new Promise((resolve) => pending.push(() => resolve(value)));
     const acquire = (name: string) => {
-      this.asked.push(name);
-      return later(this.#grants, { release: () => later(this.#ends) });
+      this.requestedNames.push(name);
+      return defer(this.#pendingGrants, { release: () => defer(this.#pendingReleases) });
     };
     return { lock: (name: string) => ({ acquire: () => acquire(name) }) } as unknown as Cluster;
   }
 
   /** Grants what has waited longest. */
   grant(): Promise<void> {
-    return this.#next(this.#grants);
+    return this.#completeOldest(this.#pendingGrants);
   }
 
   /** Ends the release that began first. */
   release(): Promise<void> {
-    return this.#next(this.#ends);
+    return this.#completeOldest(this.#pendingReleases);
   }
 
-  async #next(turns: (() => void)[]): Promise<void> {
-    turns.shift()?.();
+  async #completeOldest(pending: (() => void)[]): Promise<void> {
+    pending.shift()?.();
     for (let i = 0; i < 10; i++) await Promise.resolve();
   }
 }
 
 describe('the lock benchmark workload', () => {
   it('gives each pipeline slot its own lock, or distributes the shared locks among the slots', async () => {
-    const names = (shared: number) => {
+    const countLocks = (shared: number) => {
       const locks = new FakeLocks();
       for (const call of new LockWorkload([locks.cluster], shared).createCalls(6)) void call();
-      return new Set(locks.asked).size;
+      return new Set(locks.requestedNames).size;
     };
-    expect([names(0), names(4), names(1)]).to.deep.equal([6, 4, 1]);
+    expect([countLocks(0), countLocks(4), countLocks(1)]).to.deep.equal([6, 4, 1]);
   });
 
   it('times a handover from the start of a release to the next grant, only while measuring', async () => {
     const locks = new FakeLocks();
     let now = 0;
     const load = new LockWorkload([locks.cluster], 1, () => now);
-    const places = load.createCalls(4);
-    for (const call of places) void call();
+    const slots = load.createCalls(4);
+    for (const call of slots) void call();
     load.setRecording(true);
     await locks.grant();
     expect(load.handOvers?.count, 'the first holder has no predecessor').to.equal(0);
@@ -72,7 +72,7 @@ describe('the lock benchmark workload', () => {
     await locks.grant();
     expect(load.handOvers?.count, 'the lock was free in between').to.equal(2);
     load.setRecording(false);
-    void places[0]?.();
+    void slots[0]?.();
     await locks.grant();
     expect(load.handOvers?.count).to.equal(2);
   });

@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type MonitoredCluster, measureWorkload } from '../../tui/bench/measure.js';
 import type { Workload } from '../../tui/bench/workload.js';
 
-const WATCHED: MonitoredCluster = {
+const FAKE_TARGET: MonitoredCluster = {
   cluster: {
     members: [],
     admin: () => Promise.reject(new ConcordError('UNREACHABLE')),
@@ -19,18 +19,18 @@ class FakeWorkload implements Workload {
   readonly handOvers = null;
   calls_max = Number.POSITIVE_INFINITY;
   failures = 0;
-  checks = 0;
-  rooms = 0;
-  called = 0;
-  fail = false;
-  #due = Number.POSITIVE_INFINITY;
-  #act = () => {};
+  checkCount = 0;
+  cleanupCount = 0;
+  callCount = 0;
+  shouldFail = false;
+  #actionAtCall = Number.POSITIVE_INFINITY;
+  #action = () => {};
 
   createCalls() {
     return [
       () => {
-        if (++this.called === this.#due) this.#act();
-        if (this.fail) return Promise.reject(new ConcordError('TIMEOUT'));
+        if (++this.callCount === this.#actionAtCall) this.#action();
+        if (this.shouldFail) return Promise.reject(new ConcordError('TIMEOUT'));
         return new Promise((resolve) => setTimeout(resolve, 1));
       },
     ];
@@ -39,9 +39,9 @@ class FakeWorkload implements Workload {
   setRecording(): void {}
 
   /** Acts at the call so many calls from now. */
-  after(calls: number, act: () => void): void {
-    this.#due = this.called + calls;
-    this.#act = act;
+  runAfterCalls(calls: number, action: () => void): void {
+    this.#actionAtCall = this.callCount + calls;
+    this.#action = action;
   }
 
   async prepare(): Promise<void> {}
@@ -52,54 +52,59 @@ class FakeWorkload implements Workload {
   }
 
   async check(): Promise<void> {
-    this.checks++;
+    this.checkCount++;
   }
 
   async drain(): Promise<void> {
-    this.rooms++;
+    this.cleanupCount++;
   }
 }
 
-const WANTED = { depth: 4, seconds: 0.2 };
-const NEVER = new AbortController().signal;
+const MEASURE_OPTIONS = { depth: 4, seconds: 0.2 };
+const NEVER_ABORTED = new AbortController().signal;
 
 describe('benchmark measurement', () => {
   it('excludes responses from before and after the measured interval', async () => {
     const workload = new FakeWorkload();
-    const { latencies, usage, failures, interrupted, leader } = await measureWorkload(WATCHED, workload, WANTED, NEVER);
-    expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.called);
-    expect(usage.ms).to.be.at.least(WANTED.seconds * 1000 - 1);
+    const { latencies, usage, failures, interrupted, leader } = await measureWorkload(
+      FAKE_TARGET,
+      workload,
+      MEASURE_OPTIONS,
+      NEVER_ABORTED,
+    );
+    expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.callCount);
+    expect(usage.ms).to.be.at.least(MEASURE_OPTIONS.seconds * 1000 - 1);
     expect([failures.size, interrupted, leader]).to.deep.equal([0, false, 'n1']);
-    expect([workload.failures, workload.checks]).to.deep.equal([0, 1]);
+    expect([workload.failures, workload.checkCount]).to.deep.equal([0, 1]);
   });
 
   it('frees capacity and resumes until the full duration has been measured', async () => {
     const workload = new FakeWorkload();
     workload.calls_max = 500;
-    const { latencies, usage } = await measureWorkload(WATCHED, workload, WANTED, NEVER);
-    expect(usage.ms).to.be.at.least(WANTED.seconds * 1000 - 1);
-    expect(workload.rooms).to.be.greaterThan(1);
-    expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.called);
+    const { latencies, usage } = await measureWorkload(FAKE_TARGET, workload, MEASURE_OPTIONS, NEVER_ABORTED);
+    expect(usage.ms).to.be.at.least(MEASURE_OPTIONS.seconds * 1000 - 1);
+    expect(workload.cleanupCount).to.be.greaterThan(1);
+    expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.callCount);
   });
 
   it('returns partial results when interrupted', async () => {
     const workload = new FakeWorkload();
     const interruption = new AbortController();
-    let looks = 0;
+    let adminRequests = 0;
     const cluster: MonitoredCluster['cluster'] = {
-      ...WATCHED.cluster,
+      ...FAKE_TARGET.cluster,
       members: [{ id: 'n1', address: 'a:1', connected: true }],
       admin() {
         // The second look, of two questions each, is the one with which the time that counts begins.
-        if (++looks === 4) workload.after(100, () => interruption.abort());
+        if (++adminRequests === 4) workload.runAfterCalls(100, () => interruption.abort());
         return Promise.reject(new ConcordError('UNREACHABLE'));
       },
     };
-    const wanted = { depth: 4, seconds: 3600 };
+    const options = { depth: 4, seconds: 3600 };
     const { latencies, interrupted } = await measureWorkload(
-      { ...WATCHED, cluster },
+      { ...FAKE_TARGET, cluster },
       workload,
-      wanted,
+      options,
       interruption.signal,
     );
     expect(latencies.count).to.be.greaterThan(0);
@@ -109,7 +114,7 @@ describe('benchmark measurement', () => {
   it('fails with CANCELLED if interrupted before the measured interval starts', async () => {
     const interruption = new AbortController();
     interruption.abort();
-    const error = await measureWorkload(WATCHED, new FakeWorkload(), WANTED, interruption.signal).catch(
+    const error = await measureWorkload(FAKE_TARGET, new FakeWorkload(), MEASURE_OPTIONS, interruption.signal).catch(
       (caught) => caught,
     );
     expect(error).to.have.property('code', 'CANCELLED');
@@ -117,10 +122,15 @@ describe('benchmark measurement', () => {
 
   it('aborts a workload in which every call fails, and reports the error codes', async () => {
     const workload = new FakeWorkload();
-    workload.fail = true;
-    const { latencies, failures } = await measureWorkload(WATCHED, workload, { depth: 64, seconds: 3600 }, NEVER);
+    workload.shouldFail = true;
+    const { latencies, failures } = await measureWorkload(
+      FAKE_TARGET,
+      workload,
+      { depth: 64, seconds: 3600 },
+      NEVER_ABORTED,
+    );
     expect(latencies.count).to.equal(0);
-    expect(failures.get('TIMEOUT')).to.equal(workload.called);
-    expect(workload.failures).to.equal(workload.called);
+    expect(failures.get('TIMEOUT')).to.equal(workload.callCount);
+    expect(workload.failures).to.equal(workload.callCount);
   });
 });

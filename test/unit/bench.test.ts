@@ -7,10 +7,10 @@ import { BENCH_DEFAULTS, BENCH_KINDS, resolveBenchOptions } from '../../tui/benc
 import { CallPipeline, PIPELINE_FAILURES_MAX } from '../../tui/bench/pipeline.js';
 import { DEFAULT_OPTIONS } from '../../tui/options.js';
 
-function histogram(...ms: readonly number[]): LatencyHistogram {
-  const made = new LatencyHistogram();
-  for (const one of ms) made.record(one);
-  return made;
+function histogramOf(...ms: readonly number[]): LatencyHistogram {
+  const result = new LatencyHistogram();
+  for (const value of ms) result.record(value);
+  return result;
 }
 
 describe('the latency histogram', () => {
@@ -21,111 +21,111 @@ describe('the latency histogram', () => {
     });
     fc.assert(
       fc.property(durations, fc.double({ min: 0, max: 1, noNaN: true }), (ms, q) => {
-        const sorted = ms.map((one) => Math.round(one * 1000) / 1000).sort((a, b) => a - b);
+        const sorted = ms.map((value) => Math.round(value * 1000) / 1000).sort((a, b) => a - b);
         const exact = sorted[Math.max(1, Math.ceil(q * sorted.length)) - 1] as number;
-        expect(histogram(...ms).quantile(q)).to.be.within(exact, exact * (1 + 1 / 64));
+        expect(histogramOf(...ms).quantile(q)).to.be.within(exact, exact * (1 + 1 / 64));
       }),
     );
   });
 
   it('is exact to the microsecond below 128 microseconds', () => {
-    for (let us = 0; us < 128; us++) expect(histogram(us / 1000, 1).quantile(0.5)).to.equal(us / 1000);
+    for (let us = 0; us < 128; us++) expect(histogramOf(us / 1000, 1).quantile(0.5)).to.equal(us / 1000);
   });
 
   it('clamps values that are out of range', () => {
-    const odd = histogram(-1, 1e12);
-    expect(odd.quantile(0)).to.equal(0);
-    expect(odd.max_ms).to.equal((2 ** 32 - 1) / 1000);
-    expect(odd.quantile(1)).to.equal(odd.max_ms);
+    const clamped = histogramOf(-1, 1e12);
+    expect(clamped.quantile(0)).to.equal(0);
+    expect(clamped.max_ms).to.equal((2 ** 32 - 1) / 1000);
+    expect(clamped.quantile(1)).to.equal(clamped.max_ms);
   });
 
   it('reports zeros when empty and after being cleared', () => {
-    const empty = histogram();
+    const empty = histogramOf();
     expect([empty.count, empty.quantile(0.5), empty.max_ms]).to.deep.equal([0, 0, 0]);
-    const cleared = histogram(5, 6);
+    const cleared = histogramOf(5, 6);
     cleared.clear();
     expect([cleared.count, cleared.quantile(0.5), cleared.max_ms]).to.deep.equal([0, 0, 0]);
   });
 });
 
 /** Calls that end when the test says so, and how many were under way at most. */
-class Calls {
-  readonly underWay: { resolve(): void; reject(error: Error): void }[] = [];
-  made = 0;
-  most = 0;
+class ManualCalls {
+  readonly inFlight: { resolve(): void; reject(error: Error): void }[] = [];
+  startedCount = 0;
+  maxInFlight = 0;
 
   readonly call = () =>
     new Promise<void>((resolve, reject) => {
-      this.underWay.push({ resolve, reject });
-      this.made++;
-      this.most = Math.max(this.most, this.underWay.length);
+      this.inFlight.push({ resolve, reject });
+      this.startedCount++;
+      this.maxInFlight = Math.max(this.maxInFlight, this.inFlight.length);
     });
 
   /** Ends the oldest call. */
-  async end(error?: Error): Promise<void> {
-    const call = this.underWay.shift();
+  async completeOldest(error?: Error): Promise<void> {
+    const call = this.inFlight.shift();
     if (error === undefined) call?.resolve();
     else call?.reject(error);
     await new Promise(setImmediate);
   }
 }
 
-async function until(condition: () => boolean): Promise<void> {
+async function waitUntil(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise(setImmediate);
 }
 
 describe('the benchmark call pipeline', () => {
   it('keeps exactly as many calls in flight as its depth', async () => {
-    const calls = new Calls();
+    const calls = new ManualCalls();
     const pipeline = new CallPipeline({ calls: [calls.call], depth: 3, calls_max: 10 });
-    expect(calls.underWay).to.have.length(3);
+    expect(calls.inFlight).to.have.length(3);
     for (let i = 0; i < 7; i++) {
-      await calls.end();
-      expect(calls.underWay).to.have.length(3);
+      await calls.completeOldest();
+      expect(calls.inFlight).to.have.length(3);
     }
-    for (let i = 0; i < 3; i++) await calls.end();
+    for (let i = 0; i < 3; i++) await calls.completeOldest();
     await pipeline.ended;
-    expect([calls.made, calls.most, pipeline.successCount]).to.deep.equal([10, 3, 10]);
+    expect([calls.startedCount, calls.maxInFlight, pipeline.successCount]).to.deep.equal([10, 3, 10]);
   });
 
   it('divides the depth evenly among the clients, to within one call', () => {
-    const dealt = (depth: number) => {
-      const clients = [new Calls(), new Calls(), new Calls()];
+    const callsPerClient = (depth: number) => {
+      const clients = [new ManualCalls(), new ManualCalls(), new ManualCalls()];
       new CallPipeline({ calls: clients.map(({ call }) => call), depth, calls_max: 100 });
-      return clients.map(({ made }) => made);
+      return clients.map(({ startedCount }) => startedCount);
     };
-    expect(dealt(6)).to.deep.equal([2, 2, 2]);
-    expect(dealt(8)).to.deep.equal([3, 3, 2]);
-    expect(dealt(1)).to.deep.equal([1, 0, 0]);
+    expect(callsPerClient(6)).to.deep.equal([2, 2, 2]);
+    expect(callsPerClient(8)).to.deep.equal([3, 3, 2]);
+    expect(callsPerClient(1)).to.deep.equal([1, 0, 0]);
   });
 
   it('replaces a completed call with a call from the same client', async () => {
-    const [first, second] = [new Calls(), new Calls()];
+    const [first, second] = [new ManualCalls(), new ManualCalls()];
     new CallPipeline({ calls: [first.call, second.call], depth: 2, calls_max: 100 });
-    for (let i = 0; i < 5; i++) await first.end();
-    expect([first.made, second.made]).to.deep.equal([6, 1]);
+    for (let i = 0; i < 5; i++) await first.completeOldest();
+    expect([first.startedCount, second.startedCount]).to.deep.equal([6, 1]);
   });
 
   it('lets calls in flight complete when stopped', async () => {
-    const calls = new Calls();
+    const calls = new ManualCalls();
     const pipeline = new CallPipeline({ calls: [calls.call], depth: 2, calls_max: 100 });
     pipeline.stop();
-    await calls.end();
-    await calls.end();
+    await calls.completeOldest();
+    await calls.completeOldest();
     await pipeline.ended;
-    expect([calls.made, pipeline.successCount]).to.deep.equal([2, 2]);
+    expect([calls.startedCount, pipeline.successCount]).to.deep.equal([2, 2]);
   });
 
   it('counts failures by error code and continues', async () => {
-    const calls = new Calls();
+    const calls = new ManualCalls();
     const pipeline = new CallPipeline({ calls: [calls.call], depth: 2, calls_max: 5 });
-    await calls.end(new ConcordError('TIMEOUT', 'the first'));
-    await calls.end(new ConcordError('QUEUE_FULL'));
-    await until(() => calls.made === 4);
-    await calls.end(new Error('a defect'));
-    await calls.end();
-    await until(() => calls.made === 5);
-    await calls.end();
+    await calls.completeOldest(new ConcordError('TIMEOUT', 'the first'));
+    await calls.completeOldest(new ConcordError('QUEUE_FULL'));
+    await waitUntil(() => calls.startedCount === 4);
+    await calls.completeOldest(new Error('a defect'));
+    await calls.completeOldest();
+    await waitUntil(() => calls.startedCount === 5);
+    await calls.completeOldest();
     await pipeline.ended;
     expect(Object.fromEntries(pipeline.failuresByCode)).to.deep.equal({ TIMEOUT: 1, QUEUE_FULL: 1, INTERNAL: 1 });
     expect(pipeline.firstFailure).to.have.property('message', 'the first');
@@ -146,39 +146,39 @@ describe('the benchmark call pipeline', () => {
   });
 
   it('excludes failed calls from the latencies', async () => {
-    const calls = new Calls();
+    const calls = new ManualCalls();
     const pipeline = new CallPipeline({ calls: [calls.call], depth: 1, calls_max: 2 });
     const latencies = new LatencyHistogram();
     pipeline.recordInto(latencies);
-    await calls.end(new ConcordError('TIMEOUT'));
-    await until(() => calls.made === 2);
-    await calls.end();
+    await calls.completeOldest(new ConcordError('TIMEOUT'));
+    await waitUntil(() => calls.startedCount === 2);
+    await calls.completeOldest();
     await pipeline.ended;
     expect(latencies.count).to.equal(1);
   });
 
   it('ends immediately if the call limit is zero', async () => {
-    await new CallPipeline({ calls: [new Calls().call], depth: 4, calls_max: 0 }).ended;
+    await new CallPipeline({ calls: [new ManualCalls().call], depth: 4, calls_max: 0 }).ended;
   });
 
   it('records the latency from call to response, only while recording is enabled', async () => {
     let now = 0;
-    const calls = new Calls();
+    const calls = new ManualCalls();
     const pipeline = new CallPipeline({ calls: [calls.call], depth: 1, calls_max: 100 }, () => now);
     const latencies = new LatencyHistogram();
-    const pass = async (ms: number) => {
+    const completeAfter = async (ms: number) => {
       now += ms;
-      await calls.end();
+      await calls.completeOldest();
     };
-    await pass(900);
+    await completeAfter(900);
     pipeline.recordInto(latencies);
-    await pass(5);
-    await pass(7);
+    await completeAfter(5);
+    await completeAfter(7);
     pipeline.recordInto(null);
-    await pass(800);
+    await completeAfter(800);
     expect([latencies.count, latencies.quantile(0), latencies.max_ms]).to.deep.equal([
       2,
-      histogram(5, 9).quantile(0),
+      histogramOf(5, 9).quantile(0),
       7,
     ]);
   });
@@ -193,11 +193,11 @@ describe('benchmark options', () => {
   });
 
   it('allows fewer commands in flight than clients, but not more than the sessions permit', () => {
-    const wanted = (inFlight: number[], clients: number) => () =>
+    const parseWith = (inFlight: number[], clients: number) => () =>
       resolveBenchOptions('queue', { ...DEFAULT_OPTIONS, inFlight, clients });
-    expect(wanted([1], 8)).to.not.throw();
-    expect(wanted([2048], 2)).to.not.throw();
-    expect(wanted([64, 1025], 1))
+    expect(parseWith([1], 8)).to.not.throw();
+    expect(parseWith([2048], 2)).to.not.throw();
+    expect(parseWith([64, 1025], 1))
       .to.throw('--in-flight 1025')
       .with.property('code', 'USAGE');
   });

@@ -3,21 +3,21 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { decodeBody, decodePlainBody } from '../../protocol/body-value.js';
 import { encode } from '../../protocol/codec.js';
-import { someValue } from './values.js';
+import { arbitraryValue } from './values.js';
 
-const bytes = (hex: string) => Buffer.from(hex.replaceAll(' ', ''), 'hex');
+const fromHex = (hex: string) => Buffer.from(hex.replaceAll(' ', ''), 'hex');
 
 describe('message body decoding', () => {
   it('round-trips any value that a JavaScript client encoded', () => {
     fc.assert(
-      fc.property(someValue, (value) => {
+      fc.property(arbitraryValue, (value) => {
         expect(decodeBody(encode(value))).to.deep.equal(value);
         expect(decodePlainBody(encode(value))).to.deep.equal(value);
       }),
     );
   });
 
-  const held: [string, string, unknown][] = [
+  const decodableCases: [string, string, unknown][] = [
     ['an integer beyond 2^53 - 1', 'cf ffffffffffffffff', 2n ** 64n - 1n],
     ['a large negative integer', 'd3 8000000000000000', -(2n ** 63n)],
     [
@@ -32,13 +32,13 @@ describe('message body decoding', () => {
     ['a map with the key __proto__', '81 a9 5f5f70726f746f5f5f 01', new Map([['__proto__', 1]])],
     ['every basic type next to a large integer', '9b cf ffffffffffffffff c2 c3 ca3fc00000 cb3ff8000000000000 cc ff cd 0100 ce 00010000 d0 ff d1 ff00 81 a16b c4 01 07', [2n ** 64n - 1n, false, true, 1.5, 1.5, 255, 256, 65_536, -1, -256, { k: Buffer.from([7]) }]], // biome-ignore format: one row each
   ];
-  for (const [what, hex, value] of held)
-    it(`decodes ${what} exactly`, () => {
-      expect(decodeBody(bytes(hex))).to.deep.equal(value);
-      expect(decodePlainBody(bytes(hex))).to.deep.equal(value instanceof Date ? value : bytes(hex));
+  for (const [label, hex, value] of decodableCases)
+    it(`decodes ${label} exactly`, () => {
+      expect(decodeBody(fromHex(hex))).to.deep.equal(value);
+      expect(decodePlainBody(fromHex(hex))).to.deep.equal(value instanceof Date ? value : fromHex(hex));
     });
 
-  const left: [string, string][] = [
+  const rawCases: [string, string][] = [
     ['a timestamp with microseconds', 'd7 ff 00000fa0 00000001'],
     ['a custom extension type', 'd4 05 01'],
     ['a string that is not valid UTF-8', '91 a2 c3 28'],
@@ -49,10 +49,10 @@ describe('message body decoding', () => {
     ['a declared length that exceeds the data', 'dd ffffffff 01'],
     ['nesting deep enough to overflow the stack', '91'.repeat(100_000)],
   ];
-  for (const [what, hex] of left)
-    it(`returns the raw bytes for ${what}`, () => {
-      expect(decodeBody(bytes(hex))).to.deep.equal(bytes(hex));
-      expect(decodePlainBody(bytes(hex))).to.deep.equal(bytes(hex));
+  for (const [label, hex] of rawCases)
+    it(`returns the raw bytes for ${label}`, () => {
+      expect(decodeBody(fromHex(hex))).to.deep.equal(fromHex(hex));
+      expect(decodePlainBody(fromHex(hex))).to.deep.equal(fromHex(hex));
     });
 
   it('decodes a string that contains U+FFFD', () => {

@@ -15,44 +15,44 @@ const RELEASED_HEADER = '# Written by `concord-node setup`. All settings: concor
 const PEERS = 'peers: { n1: 127.0.0.1:7101 }\n';
 
 describe('a node with an empty data directory', () => {
-  let folder = '';
+  let directory = '';
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-once-'));
-    mkdirSync(join(folder, 'data'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-once-'));
+    mkdirSync(join(directory, 'data'));
   });
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
-  function settings(text: string) {
-    const file = join(folder, 'node.yaml');
-    writeFileSync(file, `${text}id: n1\nlisten: 127.0.0.1:7101\ndata: ${join(folder, 'data')}\n`);
+  function loadSettings(text: string) {
+    const file = join(directory, 'node.yaml');
+    writeFileSync(file, `${text}id: n1\nlisten: 127.0.0.1:7101\ndata: ${join(directory, 'data')}\n`);
     return resolveConfig(['--config', file], '', { variables: {}, addresses: [] });
   }
 
   it('bootstraps with hand-written settings', () => {
-    checkBootstrap(settings(PEERS));
+    checkBootstrap(loadSettings(PEERS));
   });
 
   it('does not bootstrap with the settings that the setup of release 0.2.0 wrote', () => {
-    const told = settings(RELEASED_HEADER + PEERS);
-    expect(() => checkBootstrap(told)).to.throw(/n1 has no data.*concord remove n1 --force/s);
-    writeFileSync(join(folder, 'data', 'identity.json'), '');
-    checkBootstrap(told);
+    const resolved = loadSettings(RELEASED_HEADER + PEERS);
+    expect(() => checkBootstrap(resolved)).to.throw(/n1 has no data.*concord remove n1 --force/s);
+    writeFileSync(join(directory, 'data', 'identity.json'), '');
+    checkBootstrap(resolved);
   });
 
   it('neither bootstraps nor restores if `bootstrap` is false, but still joins', () => {
-    for (const way of [PEERS, 'from: /monday.backup\n'])
-      expect(() => checkBootstrap(settings(`bootstrap: false\n${way}`))).to.throw(/`bootstrap` is false/);
-    checkBootstrap(settings('bootstrap: false\njoin: [127.0.0.1:7102]\n'));
+    for (const startSetting of [PEERS, 'from: /monday.backup\n'])
+      expect(() => checkBootstrap(loadSettings(`bootstrap: false\n${startSetting}`))).to.throw(/`bootstrap` is false/);
+    checkBootstrap(loadSettings('bootstrap: false\njoin: [127.0.0.1:7102]\n'));
   });
 
   it('does not restore a backup twice into the same directory', () => {
-    const backup = join(folder, 'monday.backup');
+    const backup = join(directory, 'monday.backup');
     writeFileSync(backup, '');
-    const told = settings(`from: ${backup}\n`);
-    checkBootstrap(told);
-    expect(recordRestore(told.config)).to.equal(true);
-    expect(() => checkBootstrap(told)).to.throw(/was already restored/);
-    checkBootstrap({ ...told, config: { ...told.config, data: join(folder, 'other') } });
+    const resolved = loadSettings(`from: ${backup}\n`);
+    checkBootstrap(resolved);
+    expect(recordRestore(resolved.config)).to.equal(true);
+    expect(() => checkBootstrap(resolved)).to.throw(/was already restored/);
+    checkBootstrap({ ...resolved, config: { ...resolved.config, data: join(directory, 'other') } });
   });
 
   it('stops if a member that joined later has recorded another incarnation for its ID', () => {
@@ -72,29 +72,29 @@ describe('a node with an empty data directory', () => {
 });
 
 describe('node ID selection with `rejoin`', () => {
-  type Row = ResultOf<'member.list'>[number];
-  const row = (id: string, state: Row[3]): Row => [id, '', `of-${id}`, state, 1];
-  const place = { id: 'pod-1', data: '/data' };
+  type MemberRow = ResultOf<'member.list'>[number];
+  const row = (id: string, state: MemberRow[3]): MemberRow => [id, '', `of-${id}`, state, 1];
+  const nodeConfig = { id: 'pod-1', data: '/data' };
 
   it('uses the configured ID if the cluster has never had it', () => {
-    expect(chooseId(place, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
+    expect(chooseId(nodeConfig, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
   });
 
   it('uses the next generation suffix after the predecessor was removed', () => {
-    expect(chooseId(place, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
+    expect(chooseId(nodeConfig, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
   });
 
   it('fails while the predecessor is still a member', () => {
     const members = [row('pod-1', 'removed'), row('pod-1-r2', 'member')];
-    expect(() => chooseId(place, members, 'another')).to.throw(/concord remove pod-1-r2 /);
+    expect(() => chooseId(nodeConfig, members, 'another')).to.throw(/concord remove pod-1-r2 /);
   });
 
   it('keeps the ID if an interrupted join has succeeded', () => {
-    expect(chooseId(place, [row('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
+    expect(chooseId(nodeConfig, [row('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
   });
 
   it('shortens a long ID to 32 characters and keeps its end', () => {
     const id = `${'p'.repeat(30)}-1`;
-    expect(chooseId({ ...place, id }, [row(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
+    expect(chooseId({ ...nodeConfig, id }, [row(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
   });
 });

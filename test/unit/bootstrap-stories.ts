@@ -4,23 +4,23 @@ import { type Identity, newIdentity } from '../../node/storage/identity.js';
 import type { Random } from '../../protocol/env.js';
 
 /** A message on its way. Those of a process that has died since are dropped. */
-interface Letter {
-  readonly from: Player;
-  readonly to: Player;
-  readonly lives: number;
+interface HandshakeMessage {
+  readonly from: SimulatedNode;
+  readonly to: SimulatedNode;
+  readonly startCountSum: number;
   readonly kind: 'hello' | 'welcome' | 'introduction';
   readonly content: PeerIntroduction;
 }
 
 /** A node as far as its bootstrap goes: what is on its disk, and what its process knows. */
-class Player {
+class SimulatedNode {
   readonly id: string;
   readonly #members: readonly string[];
   disk: Identity;
   bootstrap: Bootstrap;
   /** Identities on their way to the disk. */
-  writing: Identity[] = [];
-  lives = 0;
+  pendingWrites: Identity[] = [];
+  startCount = 0;
   /** It found out that it must not go on; started again it finds out again. */
   stopped = false;
 
@@ -32,68 +32,68 @@ class Player {
   }
 
   start(): void {
-    this.lives++;
-    this.writing = [];
+    this.startCount++;
+    this.pendingWrites = [];
     this.stopped = false;
     this.bootstrap = new Bootstrap(this.disk, this.#members, 1);
-    if (this.bootstrap.start().action === 'remember') this.writing.push(this.bootstrap.identity);
+    if (this.bootstrap.start().action === 'remember') this.pendingWrites.push(this.bootstrap.identity);
   }
 
   /** What it says of itself to `to`. */
-  says(to: string): PeerIntroduction {
+  introductionFor(to: string): PeerIntroduction {
     const { cluster, incarnation, bootstrapped, members } = this.bootstrap.durableIdentity;
     return { id: this.id, cluster, incarnation, bootstrapped, recorded: members[to] ?? '' };
   }
 }
 
 /** The world of a story. `mayLose`: one of the nodes loses its folder once, at any time. */
-export class Story {
-  readonly players: readonly Player[];
-  readonly told: string[] = [];
+export class BootstrapSimulation {
+  readonly nodes: readonly SimulatedNode[];
+  readonly trace: string[] = [];
   /** Who lost its folder, or ''. */
-  lost = '';
+  lostNodeId = '';
   readonly #random: Random;
-  readonly #letters: Letter[] = [];
+  readonly #inFlight: HandshakeMessage[] = [];
   /** Incarnations of the first who was bootstrapped: those of the cluster, for ever. */
   #cluster: { readonly name: string; readonly incarnations: Readonly<Record<string, string>> } | null = null;
-  #incarnations = 0;
-  #mayLose: boolean;
+  #incarnationCount = 0;
+  #canLoseData: boolean;
 
-  constructor(random: Random, mayLose: boolean, ids: readonly string[] = ['n1', 'n2', 'n3']) {
+  constructor(random: Random, canLoseData: boolean, ids: readonly string[] = ['n1', 'n2', 'n3']) {
     this.#random = random;
-    this.#mayLose = mayLose;
-    this.players = ids.map((id) => new Player(id, ids, this.#incarnation()));
-    for (const player of this.players) player.start();
+    this.#canLoseData = canLoseData;
+    this.nodes = ids.map((id) => new SimulatedNode(id, ids, this.#nextIncarnation()));
+    for (const node of this.nodes) node.start();
   }
 
   /** Some steps of anything that may happen. */
-  play(steps: number): void {
+  runSteps(steps: number): void {
     for (let step = 0; step < steps; step++) this.#step();
   }
 
   /** Everyone is started and everything arrives, until nothing more comes of it. */
   heal(): void {
-    for (const player of this.players) if (player.stopped) this.#crash(player, false);
+    for (const node of this.nodes) if (node.stopped) this.#crash(node, false);
     for (let round = 0; round < 12; round++) {
-      for (const from of this.players) for (const to of this.players) if (from.id < to.id) this.#hello(from, to);
+      for (const from of this.nodes) for (const to of this.nodes) if (from.id < to.id) this.#sendHello(from, to);
       for (let done = false; !done; ) {
-        done = this.#letters.length === 0;
-        while (this.#letters.length > 0) this.#deliver(0);
-        for (const player of this.players) while (player.writing.length > 0) this.#write(player);
-        done &&= this.#letters.length === 0;
+        done = this.#inFlight.length === 0;
+        while (this.#inFlight.length > 0) this.#deliver(0);
+        for (const node of this.nodes) while (node.pendingWrites.length > 0) this.#completeWrite(node);
+        done &&= this.#inFlight.length === 0;
       }
     }
   }
 
-  get bootstrapped(): readonly string[] {
-    return this.players
-      .filter((player) => player.bootstrap.durableIdentity.bootstrapped && !player.stopped)
+  get bootstrappedIds(): readonly string[] {
+    return this.nodes
+      .filter((node) => node.bootstrap.durableIdentity.bootstrapped && !node.stopped)
       .map(({ id }) => id);
   }
 
   /** Who is a member by what is on its disk. */
-  get members(): readonly string[] {
-    return this.players.filter(({ disk }) => disk.bootstrapped).map(({ id }) => id);
+  get durableMemberIds(): readonly string[] {
+    return this.nodes.filter(({ disk }) => disk.bootstrapped).map(({ id }) => id);
   }
 
   /** The name of the cluster that was bootstrapped, or ''. */
@@ -102,117 +102,123 @@ export class Story {
   }
 
   /** True while every member of the cluster has the folder with which it was bootstrapped. */
-  get whole(): boolean {
+  get hasOriginalData(): boolean {
     const cluster = this.#cluster;
-    return cluster === null || this.players.every(({ id, disk }) => cluster.incarnations[id] === disk.incarnation);
+    return cluster === null || this.nodes.every(({ id, disk }) => cluster.incarnations[id] === disk.incarnation);
   }
 
   #step(): void {
-    const player = this.#any(this.players);
+    const node = this.#pickRandom(this.nodes);
     switch (this.#random.uint32() % 10) {
       case 0:
       case 1: {
-        const other = this.#any(this.players);
-        if (player.id < other.id) this.#hello(player, other);
+        const other = this.#pickRandom(this.nodes);
+        if (node.id < other.id) this.#sendHello(node, other);
         break;
       }
       case 2:
       case 3:
       case 4:
       case 5:
-        if (this.#letters.length > 0) this.#deliver(this.#random.uint32() % this.#letters.length);
+        if (this.#inFlight.length > 0) this.#deliver(this.#random.uint32() % this.#inFlight.length);
         break;
       case 6:
       case 7:
-        if (player.writing.length > 0) this.#write(player);
+        if (node.pendingWrites.length > 0) this.#completeWrite(node);
         break;
       case 8:
-        if (this.#random.uint32() % 3 === 0) this.#crash(player, this.#random.uint32() % 2 === 0);
+        if (this.#random.uint32() % 3 === 0) this.#crash(node, this.#random.uint32() % 2 === 0);
         break;
       default:
-        if (this.#mayLose && this.#random.uint32() % 6 === 0) this.#lose(player);
+        if (this.#canLoseData && this.#random.uint32() % 6 === 0) this.#loseDataDirectory(node);
     }
   }
 
-  #hello(from: Player, to: Player): void {
-    if (!from.stopped && !to.stopped) this.#post(from, to, 'hello');
+  #sendHello(from: SimulatedNode, to: SimulatedNode): void {
+    if (!from.stopped && !to.stopped) this.#send(from, to, 'hello');
   }
 
-  #deliver(at: number): void {
-    const [letter] = this.#letters.splice(at, 1);
-    if (letter === undefined) return;
-    const { from, to, kind, content } = letter;
-    if (letter.lives !== from.lives + to.lives || from.stopped || to.stopped) return;
-    const meeting = to.bootstrap.admitPeer(content);
-    this.told.push(`${to.id} receives ${kind} from ${from.id} ${content.cluster}: ${meeting.action}`);
-    if (meeting.action === 'stop') to.stopped = true;
+  #deliver(index: number): void {
+    const [message] = this.#inFlight.splice(index, 1);
+    if (message === undefined) return;
+    const { from, to, kind, content } = message;
+    if (message.startCountSum !== from.startCount + to.startCount || from.stopped || to.stopped) return;
+    const outcome = to.bootstrap.admitPeer(content);
+    this.trace.push(`${to.id} receives ${kind} from ${from.id} ${content.cluster}: ${outcome.action}`);
+    if (outcome.action === 'stop') to.stopped = true;
     // Whoever is refused as somebody else and is no member stops.
     if (
-      meeting.action === 'refuse' &&
-      meeting.error.code === 'UNKNOWN_MEMBER' &&
+      outcome.action === 'refuse' &&
+      outcome.error.code === 'UNKNOWN_MEMBER' &&
       !from.bootstrap.durableIdentity.bootstrapped
     )
       from.stopped = true;
-    if (meeting.action === 'remember') to.writing.push(to.bootstrap.identity);
-    if (meeting.action === 'refuse' || meeting.action === 'stop') return;
-    if (kind === 'hello') this.#post(to, from, 'welcome');
+    if (outcome.action === 'remember') to.pendingWrites.push(to.bootstrap.identity);
+    if (outcome.action === 'refuse' || outcome.action === 'stop') return;
+    if (kind === 'hello') this.#send(to, from, 'welcome');
     if (kind !== 'introduction') this.#introduce(to, from);
   }
 
-  #write(player: Player): void {
-    const identity = player.writing.shift();
+  #completeWrite(node: SimulatedNode): void {
+    const identity = node.pendingWrites.shift();
     if (identity === undefined) return;
-    player.disk = identity;
-    player.bootstrap.markDurable(identity);
-    this.told.push(`${player.id} has persisted ${identity.cluster} ${identity.bootstrapped ? 'bootstrapped' : ''}`);
-    this.#judge(player);
-    for (const other of this.players) if (other !== player) this.#introduce(player, other);
+    node.disk = identity;
+    node.bootstrap.markDurable(identity);
+    this.trace.push(`${node.id} has persisted ${identity.cluster} ${identity.bootstrapped ? 'bootstrapped' : ''}`);
+    this.#checkSingleCluster(node);
+    for (const other of this.nodes) if (other !== node) this.#introduce(node, other);
   }
 
   /** The process dies; what was being written may be on the disk or not. */
-  #crash(player: Player, written: boolean): void {
-    const [next] = player.writing;
-    if (written && next !== undefined) player.disk = next;
-    this.told.push(`${player.id} crashes`);
-    player.start();
-    this.#judge(player);
+  #crash(node: SimulatedNode, written: boolean): void {
+    const [next] = node.pendingWrites;
+    if (written && next !== undefined) node.disk = next;
+    this.trace.push(`${node.id} crashes`);
+    node.start();
+    this.#checkSingleCluster(node);
   }
 
-  #lose(player: Player): void {
-    this.#mayLose = false;
-    this.lost = player.id;
-    this.told.push(`${player.id} loses its data directory`);
-    player.disk = newIdentity('test', player.id, this.#incarnation());
-    player.start();
+  #loseDataDirectory(node: SimulatedNode): void {
+    this.#canLoseData = false;
+    this.lostNodeId = node.id;
+    this.trace.push(`${node.id} loses its data directory`);
+    node.disk = newIdentity('test', node.id, this.#nextIncarnation());
+    node.start();
   }
 
-  #introduce(from: Player, to: Player): void {
-    if (isComplete(from.bootstrap.durableIdentity)) this.#post(from, to, 'introduction');
+  #introduce(from: SimulatedNode, to: SimulatedNode): void {
+    if (isComplete(from.bootstrap.durableIdentity)) this.#send(from, to, 'introduction');
   }
 
-  #post(from: Player, to: Player, kind: Letter['kind']): void {
-    this.#letters.push({ from, to, lives: from.lives + to.lives, kind, content: from.says(to.id) });
+  #send(from: SimulatedNode, to: SimulatedNode, kind: HandshakeMessage['kind']): void {
+    this.#inFlight.push({
+      from,
+      to,
+      startCountSum: from.startCount + to.startCount,
+      kind,
+      content: from.introductionFor(to.id),
+    });
   }
 
   /** @throws Error when a node is a member of another cluster than the first one was, or with another folder than it had then. */
-  #judge(player: Player): void {
-    const { bootstrapped, cluster, members, incarnation } = player.disk;
+  #checkSingleCluster(node: SimulatedNode): void {
+    const { bootstrapped, cluster, members, incarnation } = node.disk;
     if (!bootstrapped) return;
-    const incarnations = { ...members, [player.id]: incarnation };
+    const incarnations = { ...members, [node.id]: incarnation };
     this.#cluster ??= { name: cluster, incarnations };
-    const told = () => this.told.slice(-40).join('\n');
+    const recentTrace = () => this.trace.slice(-40).join('\n');
     if (cluster !== this.#cluster.name)
-      throw new Error(`${player.id} is bootstrapped into ${cluster}, a second cluster:\n${told()}`);
-    for (const { id } of this.players)
+      throw new Error(`${node.id} is bootstrapped into ${cluster}, a second cluster:\n${recentTrace()}`);
+    for (const { id } of this.nodes)
       if (incarnations[id] !== this.#cluster.incarnations[id])
-        throw new Error(`${player.id} records ${id} as incarnation ${incarnations[id]}:\n${told()}`);
+        throw new Error(`${node.id} records ${id} as incarnation ${incarnations[id]}:\n${recentTrace()}`);
   }
 
-  #any<T>(things: readonly T[]): T {
-    return things[this.#random.uint32() % things.length] as T;
+  #pickRandom<T>(items: readonly T[]): T {
+    return items[this.#random.uint32() % items.length] as T;
   }
 
-  #incarnation(): string {
-    return `i${++this.#incarnations}`;
+  #nextIncarnation(): string {
+    return `i${++this.#incarnationCount}`;
   }
 }

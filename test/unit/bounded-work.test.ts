@@ -9,7 +9,7 @@ import { matchesGlob } from '../../node/services/glob.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import { TimeZone } from '../../protocol/cron/time-zone.js';
-import { Replica } from './replica.js';
+import { TestReplica } from './replica.js';
 
 const NOW = Date.parse('2026-12-01T00:00:00Z');
 
@@ -50,7 +50,7 @@ describe('the cron search', () => {
 
 describe('the cron planner', () => {
   it('yields when its time slice is used up, and plans schedules round-robin even if earlier ones are due again', () => {
-    const replica = new Replica(createShardMachine('s0'));
+    const replica = new TestReplica(createShardMachine('s0'));
     for (const [i, name] of ['a', 'b', 'c'].entries())
       replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '* * * * * *', '', 0, false]);
     const proposals: Buffer[] = [];
@@ -72,14 +72,14 @@ describe('the cron planner', () => {
     const planned: string[] = [];
     for (let round = 0; round < 4; round++) {
       planner.onIterationEnd(0);
-      replica.wait(0);
+      replica.advance(0);
       planner.onIterationEnd(0);
       expect(proposals, 'one entry in flight').to.have.length(1);
       const entry = proposals.pop() as Buffer;
       const decoded = decodeEntry(entry);
       if (decoded?.kind === 'plan') planned.push(decoded.plans.map(([, name]) => name).join());
       replica.apply(entry);
-      replica.wait(5000);
+      replica.advance(5000);
     }
     expect(planned).to.deep.equal(['a', 'b', 'c', 'a']);
   });
@@ -89,12 +89,14 @@ describe('glob matching', () => {
   const textOf = (...units: string[]) => fc.array(fc.constantFrom(...units)).map((parts) => parts.join(''));
 
   it('agrees with a regular expression, including for segments of more than 32 characters', () => {
-    const run = 'a'.repeat(20);
-    const isSame = (name: string, pattern: string) =>
+    const longRun = 'a'.repeat(20);
+    const matchesRegExp = (name: string, pattern: string) =>
       matchesGlob(name, pattern) === new RegExp(`^${pattern.replaceAll('?', '.').replace(/\*+/g, '.*')}$`).test(name);
-    fc.assert(fc.property(textOf('a', 'b', run), textOf('a', 'b', '?', '*', '*', run), isSame), { numRuns: 3000 });
-    expect(matchesGlob(`b${run}b${run}${run}cb`, `*${run}?${run}${run}c*`)).to.equal(true);
-    expect(matchesGlob(`b${run}b${run}${run}bc`, `*${run}?${run}${run}c*`)).to.equal(false);
+    fc.assert(fc.property(textOf('a', 'b', longRun), textOf('a', 'b', '?', '*', '*', longRun), matchesRegExp), {
+      numRuns: 3000,
+    });
+    expect(matchesGlob(`b${longRun}b${longRun}${longRun}cb`, `*${longRun}?${longRun}${longRun}c*`)).to.equal(true);
+    expect(matchesGlob(`b${longRun}b${longRun}${longRun}bc`, `*${longRun}?${longRun}${longRun}c*`)).to.equal(false);
   });
 });
 

@@ -13,7 +13,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
 import { findViolation, validateArgument } from '../../protocol/validate.js';
-import { Replica } from './replica.js';
+import { TestReplica } from './replica.js';
 
 const BODY = Buffer.from([1]);
 const HASH = Buffer.alloc(32);
@@ -21,7 +21,7 @@ const U32_MAX = 0xffff_ffff;
 const U53_MAX = Number.MAX_SAFE_INTEGER;
 
 /** The types inside `field` that lack a bound. */
-function unbounded({ typeName, shape, bound }: Field<unknown>): string[] {
+function findUnboundedTypes({ typeName, shape, bound }: Field<unknown>): string[] {
   switch (shape?.kind) {
     case undefined:
     case 'any':
@@ -32,19 +32,19 @@ function unbounded({ typeName, shape, bound }: Field<unknown>): string[] {
     case 'text':
       return shape.max <= LIMITS.body_bytes_max ? [] : [typeName];
     case 'list':
-      return shape.max <= LIMITS.window_max ? unbounded(shape.item) : [typeName];
+      return shape.max <= LIMITS.window_max ? findUnboundedTypes(shape.item) : [typeName];
     case 'orNull':
-      return unbounded(shape.field);
+      return findUnboundedTypes(shape.field);
     case 'tuple':
     case 'either':
-      return shape.items.flatMap(unbounded);
+      return shape.items.flatMap(findUnboundedTypes);
     default:
       return [];
   }
 }
 
 /** Values of a field, mostly at the edges of its type and its bound, and sometimes just beyond. */
-function nearEdges({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
+function arbitraryNearLimits({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
   const edges = (...limits: number[]) =>
     fc.constantFrom(1, ...[...limits, ...(bound?.kind === 'range' ? [bound.min, bound.max] : [])].flatMap(around));
   const around = (limit: number) => [limit, limit, limit, Math.max(0, limit - 1), limit + 1];
@@ -60,27 +60,28 @@ function nearEdges({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
     case 'oneOf':
       return fc.constantFrom(...shape.choices);
     case 'orNull':
-      return fc.option(nearEdges(shape.field));
+      return fc.option(arbitraryNearLimits(shape.field));
     case 'list':
-      return fc.array(nearEdges(shape.item), { maxLength: 2 });
+      return fc.array(arbitraryNearLimits(shape.item), { maxLength: 2 });
     case 'tuple':
-      return fc.tuple(...shape.items.map(nearEdges));
+      return fc.tuple(...shape.items.map(arbitraryNearLimits));
     case 'either':
-      return fc.oneof(...shape.items.map(nearEdges));
+      return fc.oneof(...shape.items.map(arbitraryNearLimits));
     default:
       return fc.boolean();
   }
 }
 
-const verdict = (name: OperationName, argument: unknown) => validateArgument(OPERATIONS[name].number, encode(argument));
+const validate = (name: OperationName, argument: unknown) =>
+  validateArgument(OPERATIONS[name].number, encode(argument));
 
 describe('declared argument bounds', () => {
   it('covers every number, size and encoded value of every operation', () => {
-    const bare = Object.entries(OPERATIONS).flatMap(([name, { argument }]) =>
-      unbounded(argument).map((holds) => `${name}: ${holds}`),
+    const unboundedFields = Object.entries(OPERATIONS).flatMap(([name, { argument }]) =>
+      findUnboundedTypes(argument).map((holds) => `${name}: ${holds}`),
     );
-    expect(bare, 'declare these with a function of protocol/bounds.ts').to.deep.equal([]);
-    expect(unbounded(tuple(list(orNull(u32), 1)))).to.deep.equal(['u32']);
+    expect(unboundedFields, 'declare these with a function of protocol/bounds.ts').to.deep.equal([]);
+    expect(findUnboundedTypes(tuple(list(orNull(u32), 1)))).to.deep.equal(['u32']);
   });
 
   it('limits `max_deliver` to the number of failures that a message can record', () => {
@@ -99,15 +100,15 @@ describe('declared argument bounds', () => {
   ];
   for (const [name, argument, message, code = 'INVALID'] of rejected)
     it(`rejects a new ${name} with "${message}", but accepts an already committed one`, () => {
-      expect(verdict(name, argument)?.message).to.contain(`${name}: ${message}`);
-      expect(verdict(name, argument)?.code).to.equal(code);
+      expect(validate(name, argument)?.message).to.contain(`${name}: ${message}`);
+      expect(validate(name, argument)?.code).to.equal(code);
       expect(() => OPERATIONS[name].argument.check(argument)).to.not.throw();
     });
 
   it('keeps the existing error codes for malformed arguments', () => {
-    expect(verdict('queue.enqueue', [1])?.code).to.equal('INVALID');
-    expect(verdict('queue.finish', [1, 1, Buffer.alloc(65_537)])?.code).to.equal('TOO_BIG');
-    expect(verdict('file.find', ['a'.repeat(1025), 0])?.code).to.equal('BAD_PATH');
+    expect(validate('queue.enqueue', [1])?.code).to.equal('INVALID');
+    expect(validate('queue.finish', [1, 1, Buffer.alloc(65_537)])?.code).to.equal('TOO_BIG');
+    expect(validate('file.find', ['a'.repeat(1025), 0])?.code).to.equal('BAD_PATH');
   });
 
   it('accepts arguments that were valid in earlier releases', () => {
@@ -119,25 +120,25 @@ describe('declared argument bounds', () => {
       ['line.find', 'never read'],
       ['lane.void', 'never read'],
     ];
-    for (const [name, argument] of accepted) expect(verdict(name, argument), name).to.equal(undefined);
+    for (const [name, argument] of accepted) expect(validate(name, argument), name).to.equal(undefined);
   });
 
   it('accepts the flush of the largest write that a cache can acknowledge', () => {
     const [key, value] = ['€'.repeat(255), Buffer.alloc(900_000, 0xc1)];
     const record = [value, 2 ** 52 + 1, U53_MAX, []];
-    expect(verdict('line.write', [value, U53_MAX, null])).to.equal(undefined);
-    expect(verdict('line.give', [[key, U53_MAX, 2, U53_MAX, record]])).to.equal(undefined);
-    expect(verdict('line.save', [1, [[key, record]]])).to.equal(undefined);
-    expect(verdict('line.recover', [1, true, [[key, record]]])).to.equal(undefined);
+    expect(validate('line.write', [value, U53_MAX, null])).to.equal(undefined);
+    expect(validate('line.give', [[key, U53_MAX, 2, U53_MAX, record]])).to.equal(undefined);
+    expect(validate('line.save', [1, [[key, record]]])).to.equal(undefined);
+    expect(validate('line.recover', [1, true, [[key, record]]])).to.equal(undefined);
   });
 });
 
 describe('a committed user.set with a TTL beyond its bound', () => {
   it('writes a readable row that equals the row written by release 0.2.0', () => {
-    const replica = new Replica(createCoordinationMachine().machine);
+    const replica = new TestReplica(createCoordinationMachine().machine);
     replica.time = 1000;
-    const session = replica.ask(0, 0, 'session.open', ['test', 10_000]) as number;
-    replica.ask(session, 1, 'user.set', ['ann', [], 0, null, U53_MAX]);
+    const session = replica.execute(0, 0, 'session.open', ['test', 10_000]) as number;
+    replica.execute(session, 1, 'user.set', ['ann', [], 0, null, U53_MAX]);
     const restored = createCoordinationMachine();
     restored.machine.loadRow(
       Buffer.concat([keyPrefixOf('users'), stringKey.encode('ann')]),
@@ -150,10 +151,10 @@ describe('a committed user.set with a TTL beyond its bound', () => {
 
 describe("the validator's fast path", () => {
   it('accepts the commands of producers and workers', () => {
-    const products = new Array(1000).fill([Buffer.alloc(300), 2 ** 33, 4, 'order-1', 0]);
+    const messages = new Array(1000).fill([Buffer.alloc(300), 2 ** 33, 4, 'order-1', 0]);
     for (const [name, argument] of [
       ['queue.enqueue', [Buffer.alloc(70_000)]],
-      ['queue.produce', [products, 0]],
+      ['queue.produce', [messages, 0]],
       ['queue.consume', [100, 30_000, 0, false]],
       ['queue.ack', [[[2 ** 40, 1]], []]],
       ['lane.confirm', [[1, 200, 70_000]]],
@@ -165,14 +166,14 @@ describe("the validator's fast path", () => {
     let accepted = 0;
     for (const [name, { argument }] of Object.entries<{ argument: Field<unknown> }>(OPERATIONS)) {
       const accepts = compileFastValidator(argument);
-      const cases = fc.sample(fc.tuple(nearEdges(argument), fc.nat(), fc.nat(255)), { numRuns: 80, seed: 1 });
-      for (const [value, place, byte] of cases) {
+      const cases = fc.sample(fc.tuple(arbitraryNearLimits(argument), fc.nat(), fc.nat(255)), { numRuns: 80, seed: 1 });
+      for (const [value, offset, byte] of cases) {
         const body = encode(value);
-        const changed = Buffer.from(body).fill(byte, place % body.length, (place % body.length) + 1);
-        for (const one of [body, changed, body.subarray(0, place % body.length), Buffer.concat([body, BODY])]) {
-          if (!accepts(one)) continue;
+        const changed = Buffer.from(body).fill(byte, offset % body.length, (offset % body.length) + 1);
+        for (const candidate of [body, changed, body.subarray(0, offset % body.length), Buffer.concat([body, BODY])]) {
+          if (!accepts(candidate)) continue;
           accepted++;
-          expect(findViolation(argument, argument.check(decode(one))), name).to.equal(undefined);
+          expect(findViolation(argument, argument.check(decode(candidate))), name).to.equal(undefined);
         }
       }
     }

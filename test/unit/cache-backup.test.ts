@@ -3,40 +3,40 @@ import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { BackupReplication } from '../../node/cache/keeping.js';
 import { TimerHeap } from '../../protocol/alarms.js';
-import { FakeWorld } from './fake-world.js';
-import { HOST, PEERS } from './keeping-world.js';
+import { FakeEnv } from './fake-world.js';
+import { STUB_HOST, STUB_PEERS } from './keeping-world.js';
 
 const RECORD = { value: Buffer.from('x'), version: 2, until_ms: Number.POSITIVE_INFINITY };
 
 describe('a change of the backup replica of a cache', () => {
   it('notifies both the current and the previous backup replica once a write is in the Raft log', () => {
     const sent: string[] = [];
-    const up = ['n2', 'n3'];
+    const connectedNodes = ['n2', 'n3'];
     const sessions = [1, 2, 3].map((id) => ({ id, node: `n${id}` }));
-    const keeping = new BackupReplication(
+    const replication = new BackupReplication(
       {
-        alarms: new TimerHeap(new FakeWorld().scheduler),
+        alarms: new TimerHeap(new FakeEnv().scheduler),
         session: { id: 1, state: 'open' },
-        ...HOST,
+        ...STUB_HOST,
       },
       {
-        ...PEERS,
+        ...STUB_PEERS,
         self: 'n1',
         sessions: (from) => sessions.filter(({ id }) => id >= from),
-        connected: () => up,
+        connected: () => connectedNodes,
         send: (to, message) => {
           if (message.kind !== 'record') return;
           sent.push(`${to} ${message.record.length > 0 ? 'keeps' : 'forgets'} ${message.key}`);
         },
       },
     );
-    keeping.checkSessions();
-    keeping.replicate('a', 2, RECORD);
-    up.shift();
-    keeping.chooseBackup();
-    expect(keeping.backupNode).to.equal('n3');
-    keeping.replicate('a', 3, RECORD);
-    keeping.onFlushed('a', 2);
+    replication.checkSessions();
+    replication.replicate('a', 2, RECORD);
+    connectedNodes.shift();
+    replication.chooseBackup();
+    expect(replication.backupNode).to.equal('n3');
+    replication.replicate('a', 3, RECORD);
+    replication.onFlushed('a', 2);
     expect(sent).to.deep.equal(['n2 keeps a', 'n3 keeps a', 'n3 forgets a', 'n2 forgets a']);
   });
 });

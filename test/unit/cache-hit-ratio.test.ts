@@ -3,37 +3,37 @@ import { expect } from 'chai';
 import { CacheController } from '../../protocol/client/cache/controller.js';
 import { seededRandom } from '../simulation/time.js';
 
-const KEYS = 1000;
-const LINES = 100;
-const READS = 20_000;
+const KEY_COUNT = 1000;
+const CACHE_LINES = 100;
+const READ_COUNT = 20_000;
 
 /** Keys by Zipf's law: the second is asked for half as often as the first, the third a third as often. */
-function zipf(seed: number): string[] {
+function generateZipfTrace(seed: number): string[] {
   const random = seededRandom(seed);
   let total = 0;
-  const ends = Array.from({ length: KEYS }, (_, i) => {
+  const cumulativeWeights = Array.from({ length: KEY_COUNT }, (_, i) => {
     total += 1 / (i + 1);
     return total;
   });
-  return Array.from({ length: READS }, () => {
-    const drawn = (random.uint32() / 2 ** 32) * total;
-    return `k${ends.findIndex((end) => drawn < end)}`;
+  return Array.from({ length: READ_COUNT }, () => {
+    const sample = (random.uint32() / 2 ** 32) * total;
+    return `k${cumulativeWeights.findIndex((end) => sample < end)}`;
   });
 }
 
-function hitsOfLru(trace: readonly string[]): number {
-  const held = new Set<string>();
+function countLruHits(trace: readonly string[]): number {
+  const cached = new Set<string>();
   let hits = 0;
   for (const key of trace) {
-    if (held.delete(key)) hits++;
-    else if (held.size === LINES) for (const oldest of held) if (held.delete(oldest)) break;
-    held.add(key);
+    if (cached.delete(key)) hits++;
+    else if (cached.size === CACHE_LINES) for (const oldest of cached) if (cached.delete(oldest)) break;
+    cached.add(key);
   }
   return hits;
 }
 
-function hitsOfCache(trace: readonly string[]): number {
-  const settings = { lines_max: LINES, bytes_max: 1 << 30, policy: 'lru', canOwn: true, flush_ms: 1000 } as const;
+function countCacheHits(trace: readonly string[]): number {
+  const settings = { lines_max: CACHE_LINES, bytes_max: 1 << 30, policy: 'lru', canOwn: true, flush_ms: 1000 } as const;
   const controller = new CacheController<null>(settings);
   const value = Buffer.from([1]);
   controller.onLeaseValid(0);
@@ -55,10 +55,10 @@ function hitsOfCache(trace: readonly string[]): number {
 describe('the cache hit ratio', () => {
   it('equals that of an LRU of the same size on a Zipf trace', () => {
     for (const seed of [1, 2, 3]) {
-      const trace = zipf(seed);
-      const hits = hitsOfCache(trace);
-      expect(hits).to.equal(hitsOfLru(trace));
-      expect(hits / READS).to.be.within(0.5, 0.7);
+      const trace = generateZipfTrace(seed);
+      const hits = countCacheHits(trace);
+      expect(hits).to.equal(countLruHits(trace));
+      expect(hits / READ_COUNT).to.be.within(0.5, 0.7);
     }
   });
 });

@@ -5,125 +5,125 @@ import { BackupReplication } from '../../node/cache/keeping.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { encodeBackupRecord } from '../../protocol/client/cache/wire.js';
 import { SimulatedTime } from '../simulation/time.js';
-import { HOST, PEERS } from './keeping-world.js';
+import { STUB_HOST, STUB_PEERS } from './keeping-world.js';
 
 describe('backup replication of cache writes', () => {
-  const SELF = 2;
-  let open: { id: number; node: string }[];
-  let sure: boolean;
-  let told: string[];
-  let answers: (readonly [group: string, owner: number])[];
+  const OWN_SESSION = 2;
+  let openSessions: { id: number; node: string }[];
+  let hasLease: boolean;
+  let sentKinds: string[];
+  let recoveries: (readonly [group: string, owner: number])[];
   /** The last answer has arrived. */
-  let ended: () => void;
-  let keeping: BackupReplication;
+  let finishRecovery: () => void;
+  let replication: BackupReplication;
   /** Members that are connected, and those that know no more than the release before. */
-  let up: string[];
-  let older: string[];
+  let connectedNodes: string[];
+  let oldReleaseNodes: string[];
   /** Owners of which all was to be written down, and the way to say that it was, or was refused. */
-  let saved: number[];
-  let answered: (() => void)[];
+  let savedOwners: number[];
+  let saveCallbacks: (() => void)[];
 
   beforeEach(() => {
-    up = ['n1', 'n3'];
-    older = [];
-    saved = [];
-    answered = [];
-    open = [{ id: SELF, node: 'n2' }];
-    sure = true;
-    told = [];
-    answers = [];
+    connectedNodes = ['n1', 'n3'];
+    oldReleaseNodes = [];
+    savedOwners = [];
+    saveCallbacks = [];
+    openSessions = [{ id: OWN_SESSION, node: 'n2' }];
+    hasLease = true;
+    sentKinds = [];
+    recoveries = [];
     const host = {
-      ...HOST,
+      ...STUB_HOST,
       alarms: new TimerHeap(new SimulatedTime().createProcess('n2')),
-      session: { id: SELF, state: 'open' as const },
-      hasLease: () => sure,
-      recover: (group: string, owner: number, _kept: unknown, _written: unknown, done: () => void) => {
-        answers.push([group, owner]);
-        ended = done;
+      session: { id: OWN_SESSION, state: 'open' as const },
+      hasLease: () => hasLease,
+      recover: (group: string, owner: number, _records: unknown, _written: unknown, done: () => void) => {
+        recoveries.push([group, owner]);
+        finishRecovery = done;
       },
-      save: (owner: number, _kept: unknown, _written: unknown, done: () => void) => {
-        saved.push(owner);
-        answered.push(done);
+      save: (owner: number, _records: unknown, _written: unknown, done: () => void) => {
+        savedOwners.push(owner);
+        saveCallbacks.push(done);
       },
     };
-    keeping = new BackupReplication(host, {
-      ...PEERS,
+    replication = new BackupReplication(host, {
+      ...STUB_PEERS,
       self: 'n2',
-      sessions: (from) => open.filter(({ id }) => id >= from),
-      isSessionOpen: (session) => open.some(({ id }) => id === session),
-      connected: () => up,
-      isUp: (node) => up.includes(node),
+      sessions: (from) => openSessions.filter(({ id }) => id >= from),
+      isSessionOpen: (session) => openSessions.some(({ id }) => id === session),
+      connected: () => connectedNodes,
+      isUp: (node) => connectedNodes.includes(node),
       nodeOf: (session) => (session === 1 ? 'n1' : undefined),
-      supportsShutdownQuery: (node) => !older.includes(node),
-      send: (_, { kind }) => told.push(kind),
+      supportsShutdownQuery: (node) => !oldReleaseNodes.includes(node),
+      send: (_, { kind }) => sentKinds.push(kind),
     });
   });
 
-  const hear = (flushed: number, version: number) => {
+  const receiveRecord = (flushed: number, version: number) => {
     const record = encodeBackupRecord({ value: Buffer.alloc(100), version, until_ms: Number.POSITIVE_INFINITY }, 0);
-    keeping.receive('n1', { kind: 'record', owner: 1, backup: SELF, flushed, key: 'k', record });
+    replication.receive('n1', { kind: 'record', owner: 1, backup: OWN_SESSION, flushed, key: 'k', record });
   };
 
   it('flushes the records of a disconnected owner once per disconnect, without retrying a rejected flush', () => {
-    hear(0, 1);
-    keeping.onPeersChanged();
-    expect(saved).to.deep.equal([]);
-    up = ['n3'];
-    for (let i = 0; i < 2; i++) keeping.onPeersChanged();
-    answered[0]?.();
-    keeping.onPeersChanged();
-    expect(saved).to.deep.equal([1]);
+    receiveRecord(0, 1);
+    replication.onPeersChanged();
+    expect(savedOwners).to.deep.equal([]);
+    connectedNodes = ['n3'];
+    for (let i = 0; i < 2; i++) replication.onPeersChanged();
+    saveCallbacks[0]?.();
+    replication.onPeersChanged();
+    expect(savedOwners).to.deep.equal([1]);
     for (const members of [['n1', 'n3'], ['n3']]) {
-      up = members;
-      keeping.onPeersChanged();
+      connectedNodes = members;
+      replication.onPeersChanged();
     }
-    expect(saved, 'the owner reconnected and disconnected again').to.deep.equal([1, 1]);
+    expect(savedOwners, 'the owner reconnected and disconnected again').to.deep.equal([1, 1]);
   });
 
   it('allows shutdown only after its flush has finished and no member needs the node', () => {
-    hear(0, 1);
-    up = ['n3'];
-    keeping.onPeersChanged();
-    expect([keeping.canStop(), told]).to.deep.equal([false, ['kept', 'stopping']]);
-    keeping.receive('n3', { kind: 'needed', needed: true });
-    answered[0]?.();
-    expect(keeping.canStop()).to.equal(false);
-    keeping.receive('n3', { kind: 'needed', needed: false });
-    expect(keeping.canStop()).to.equal(true);
+    receiveRecord(0, 1);
+    connectedNodes = ['n3'];
+    replication.onPeersChanged();
+    expect([replication.canStop(), sentKinds]).to.deep.equal([false, ['kept', 'stopping']]);
+    replication.receive('n3', { kind: 'needed', needed: true });
+    saveCallbacks[0]?.();
+    expect(replication.canStop()).to.equal(false);
+    replication.receive('n3', { kind: 'needed', needed: false });
+    expect(replication.canStop()).to.equal(true);
   });
 
   it('does not delay shutdown for members on the previous release, which do not know the shutdown request', () => {
-    older = ['n1', 'n3'];
-    expect([keeping.canStop(), told]).to.deep.equal([true, []]);
+    oldReleaseNodes = ['n1', 'n3'];
+    expect([replication.canStop(), sentKinds]).to.deep.equal([true, []]);
   });
 
   it('discards a record once it is in the Raft log, even while the session lease of the backup replica is uncertain', () => {
-    hear(0, 1);
-    expect(keeping.records.bytes).to.be.above(100);
-    sure = false;
-    hear(1, 2);
-    expect([keeping.records.bytes, told]).to.deep.equal([0, ['kept']]);
+    receiveRecord(0, 1);
+    expect(replication.records.bytes).to.be.above(100);
+    hasLease = false;
+    receiveRecord(1, 2);
+    expect([replication.records.bytes, sentKinds]).to.deep.equal([0, ['kept']]);
   });
 
   it('sends one recovery per shard and lost owner, even if the shard reports the cache lines in several messages', () => {
-    for (const key of ['a', 'b', 'c']) keeping.recoverOrphans('s0', [[1, key]]);
-    keeping.recoverOrphans('s1', [[1, 'd']]);
-    const once = [
+    for (const key of ['a', 'b', 'c']) replication.recoverOrphans('s0', [[1, key]]);
+    replication.recoverOrphans('s1', [[1, 'd']]);
+    const firstRecoveries = [
       ['s0', 1],
       ['s1', 1],
     ];
-    expect(answers).to.deep.equal(once);
-    ended();
-    keeping.recoverOrphans('s1', [[1, 'd']]);
-    expect(answers, 'the shard repeats its request').to.deep.equal([...once, ['s1', 1]]);
+    expect(recoveries).to.deep.equal(firstRecoveries);
+    finishRecovery();
+    replication.recoverOrphans('s1', [[1, 'd']]);
+    expect(recoveries, 'the shard repeats its request').to.deep.equal([...firstRecoveries, ['s1', 1]]);
   });
 
   it('keeps a backup replica whose cache has two sessions when either session ends', () => {
-    open.push({ id: 3, node: 'n1' }, { id: 4, node: 'n1' });
-    keeping.checkSessions();
-    expect(keeping.backupNode).to.equal('n1');
-    open.pop();
-    keeping.chooseBackup();
-    expect(keeping.backupNode).to.equal('n1');
+    openSessions.push({ id: 3, node: 'n1' }, { id: 4, node: 'n1' });
+    replication.checkSessions();
+    expect(replication.backupNode).to.equal('n1');
+    openSessions.pop();
+    replication.chooseBackup();
+    expect(replication.backupNode).to.equal('n1');
   });
 });

@@ -2,27 +2,31 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { parseCacheAdminRequest } from '../../node/cache/orders.js';
-import { contextOf, FakeCluster, result } from './terminal-fakes.js';
+import { createContext, FakeCluster, runForResult } from './terminal-fakes.js';
 
-type Row = readonly [key: string, letter: string, version: number, backup: number];
+type LineRow = readonly [key: string, letter: string, version: number, backup: number];
 
 /** A node that has copies of these keys, in the order in which they came. */
-function node(keys: readonly string[]) {
-  const rows = keys.map((key): Row => [key, 'S', 1, 0]);
+function createLinesHandler(keys: readonly string[]) {
+  const rows = keys.map((key): LineRow => [key, 'S', 1, 0]);
   return ({ argument }: { argument: Readonly<Record<string, unknown>> }) =>
-    parseCacheAdminRequest('lines', argument).response({ list: () => rows.values() } as never, '') as Row[];
+    parseCacheAdminRequest('lines', argument).response({ list: () => rows.values() } as never, '') as LineRow[];
 }
 
 describe('the `lines` command with truncated responses', () => {
   it('lists a key either with every node that caches it, or not at all', async () => {
-    const keys = Array.from({ length: 1200 }, (_, nth) => `k${1000 + nth}`);
-    const nodes: Record<string, ReturnType<typeof node>> = {
-      n1: node(keys),
-      n2: node(keys.toReversed()),
-      n3: node(['a', 'z']),
+    const keys = Array.from({ length: 1200 }, (_, index) => `k${1000 + index}`);
+    const nodes: Record<string, ReturnType<typeof createLinesHandler>> = {
+      n1: createLinesHandler(keys),
+      n2: createLinesHandler(keys.toReversed()),
+      n3: createLinesHandler(['a', 'z']),
     };
-    const lines = (asked: { options: { node: string }; argument: never }) => nodes[asked.options.node]?.(asked);
-    const rows = (await result(contextOf(new FakeCluster({ lines })), 'lines')) as { key: string; states: object }[];
+    const lines = (request: { options: { createLinesHandler: string }; argument: never }) =>
+      nodes[request.options.createLinesHandler]?.(request);
+    const rows = (await runForResult(createContext(new FakeCluster({ lines })), 'lines')) as {
+      key: string;
+      states: object;
+    }[];
     expect(rows.map(({ key }) => key)).to.deep.equal(['a', ...keys.slice(0, 500)]);
     expect(rows[0]?.states).to.deep.equal({ n3: 'S' });
     for (const { key, states } of rows.slice(1)) expect(states, key).to.deep.equal({ n1: 'S', n2: 'S' });

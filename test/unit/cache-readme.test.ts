@@ -2,11 +2,11 @@
 import { expect } from 'chai';
 import { TRANSITIONS, type TransitionAction } from '../../protocol/client/cache/transitions.js';
 import type { LineEvent, LineState } from '../../protocol/services/cache.js';
-import { pageWith, withPart } from './page.js';
+import { readGeneratedPage, replaceSection } from './page.js';
 
 const PAGE = 'node/docs/design/cache.md';
 
-const EVENTS: Readonly<Record<LineEvent, string>> = {
+const EVENT_LABELS: Readonly<Record<LineEvent, string>> = {
   read: 'Local read',
   write: 'Local write',
   share: 'Another cache reads',
@@ -14,7 +14,7 @@ const EVENTS: Readonly<Record<LineEvent, string>> = {
   flush: 'Flush',
   evict: 'Eviction',
 };
-const DEEDS: Readonly<Record<TransitionAction, string>> = {
+const ACTION_LABELS: Readonly<Record<TransitionAction, string>> = {
   take_s: 'Request a copy from the shard',
   take_x: 'Request ownership before writing',
   hit: 'Serve from memory',
@@ -25,26 +25,26 @@ const DEEDS: Readonly<Record<TransitionAction, string>> = {
   nothing: '-',
 };
 
-function cell(state: LineState, event: LineEvent): string {
+function renderCell(state: LineState, event: LineEvent): string {
   const { does, to } = TRANSITIONS[state][event];
-  const stays = to.length === 1 && to[0] === state;
-  const action = does === 'give' && to.includes('S') ? 'Relinquish ownership, keep a copy' : DEEDS[does];
+  const isUnchanged = to.length === 1 && to[0] === state;
+  const action = does === 'give' && to.includes('S') ? 'Relinquish ownership, keep a copy' : ACTION_LABELS[does];
   const writeBack = does === 'give' && state === 'M' ? ', and write the value back' : '';
-  return `${action}${writeBack}${stays ? '' : ` → ${to.join(' or ')}`}`;
+  return `${action}${writeBack}${isUnchanged ? '' : ` → ${to.join(' or ')}`}`;
 }
 
-function table(): string {
-  const events = Object.keys(EVENTS) as LineEvent[];
+function renderTable(): string {
+  const events = Object.keys(EVENT_LABELS) as LineEvent[];
   const rows = (Object.keys(TRANSITIONS) as LineState[]).map(
-    (state) => `| ${state} | ${events.map((event) => cell(state, event)).join(' | ')} |`,
+    (state) => `| ${state} | ${events.map((event) => renderCell(state, event)).join(' | ')} |`,
   );
-  const heads = events.map((event) => EVENTS[event]);
-  return [`| State | ${heads.join(' | ')} |`, `|---|${heads.map(() => '---|').join('')}`, ...rows].join('\n');
+  const headers = events.map((event) => EVENT_LABELS[event]);
+  return [`| State | ${headers.join(' | ')} |`, `|---|${headers.map(() => '---|').join('')}`, ...rows].join('\n');
 }
 
 describe(PAGE, () => {
   it('shows the cache line transitions that the controller implements', () => {
-    const page = pageWith(PAGE, 'transitions', table());
-    expect(page).to.equal(withPart(page, 'transitions', table()));
+    const page = readGeneratedPage(PAGE, 'transitions', renderTable());
+    expect(page).to.equal(replaceSection(page, 'transitions', renderTable()));
   });
 });

@@ -9,20 +9,20 @@ describe('decoding of cache values', () => {
   const value = Buffer.from('Balikpapan');
 
   /** As a socket has read it, with much else. */
-  const sent = (what: unknown): Buffer => {
-    const bytes = encode(what);
+  const asSocketSlice = (message: unknown): Buffer => {
+    const bytes = encode(message);
     const chunk = Buffer.allocUnsafeSlow(64 << 10);
     return chunk.subarray(100, 100 + bytes.copy(chunk, 100));
   };
 
   for (const [name, read] of Object.entries({
-    'with a grant': () => decodeGrant(decode(sent([1, HOLD_STATE.E, [value, 1, 0, []], 0]))),
-    'with a write': () => decodeCacheWrite(sent([value, 0, null])),
-    'as a backup replica': () => decodeBackupRecord(sent([value, 1, 0]), 0),
+    'with a grant': () => decodeGrant(decode(asSocketSlice([1, HOLD_STATE.E, [value, 1, 0, []], 0]))),
+    'with a write': () => decodeCacheWrite(asSocketSlice([value, 0, null])),
+    'as a backup replica': () => decodeBackupRecord(asSocketSlice([value, 1, 0]), 0),
   }))
     it(`copies a value received ${name}, so that it does not retain the socket buffer`, () => {
-      const kept = read()?.value;
-      expect(kept).to.deep.equal(value);
-      expect(kept?.buffer.byteLength).to.equal(value.length);
+      const decoded = read()?.value;
+      expect(decoded).to.deep.equal(value);
+      expect(decoded?.buffer.byteLength).to.equal(value.length);
     });
 });

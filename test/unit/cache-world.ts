@@ -8,43 +8,43 @@ import type { CacheAction, ControllerSettings } from '../../protocol/client/cach
 import { CacheController } from '../../protocol/client/cache/controller.js';
 import type { CacheWrite, LineRecord } from '../../protocol/client/cache/line.js';
 import { seededRandom } from '../simulation/time.js';
-import { Directory, type Told } from './line-directory.js';
+import { FakeCacheShard, type ShardMessage } from './line-directory.js';
 
 /** A read or a write under way. */
-interface Request {
+interface CacheRequest {
   readonly key: string;
   /** null: it reads. */
   readonly change: CacheWrite | null;
   /** The newest version that anybody had been told of when it began. */
-  readonly floor: number;
+  readonly minVersion: number;
 }
 
-type Command = Extract<CacheAction<Request>, { kind: 'take' | 'give' }>;
+type ShardCommand = Extract<CacheAction<CacheRequest>, { kind: 'take' | 'give' }>;
 
 /** A process with a cache. */
-class Player {
+class SimulatedCache {
   readonly id: string;
-  readonly rate: number;
-  controller: CacheController<Request>;
+  readonly clockRate: number;
+  controller: CacheController<CacheRequest>;
   session: number;
-  sure = true;
+  hasLease = true;
   /** Nothing comes or goes for a while. */
-  cutOff = false;
+  isPartitioned = false;
   /** Commands on their way, in order, with when they were sent by its clock. */
-  up: { readonly command: Command; readonly left_ms: number }[] = [];
-  down: Told[] = [];
-  waiting = new Set<Request>();
+  toShard: { readonly command: ShardCommand; readonly left_ms: number }[] = [];
+  fromShard: ShardMessage[] = [];
+  waiting = new Set<CacheRequest>();
   backups = new BackupRecords(1 << 20);
 
-  constructor(id: string, rate: number, controller: CacheController<Request>, session: number) {
+  constructor(id: string, clockRate: number, controller: CacheController<CacheRequest>, session: number) {
     this.id = id;
-    this.rate = rate;
+    this.clockRate = clockRate;
     this.controller = controller;
     this.session = session;
   }
 }
 
-export interface CacheWorldOptions {
+export interface CacheSimulationOptions {
   readonly caches: number;
   readonly keys: number;
   /** Caches that die or lose their sessions. */
@@ -57,68 +57,69 @@ export interface CacheWorldOptions {
 }
 
 /** On its way to a backup, or back: the version is kept. */
-type Copy = { readonly owner: number; readonly backup: number; readonly key: string } & (
+type BackupMessage = { readonly owner: number; readonly backup: number; readonly key: string } & (
   | { readonly record: BackupRecord }
   | { readonly kept: number }
 );
 
-export class CacheWorld {
-  readonly directory: Directory;
-  readonly players: Player[] = [];
+export class CacheSimulation {
+  readonly directory: FakeCacheShard;
+  readonly caches: SimulatedCache[] = [];
   /** What happened, for whoever looks for the reason of a failure. */
   readonly trace: string[] = [];
-  told = 0;
+  responseCount = 0;
   now_ms = 0;
-  readonly #options: CacheWorldOptions;
+  readonly #options: CacheSimulationOptions;
   readonly #random: () => number;
   readonly #keys: string[];
   /** Sessions that have ended, and of which the shard does not know yet. */
-  readonly #over = new Set<number>();
+  readonly #endedSessions = new Set<number>();
   /** By key: the newest version that anybody was told, and the value of each version that was. */
-  readonly #floor = new Map<string, number>();
+  readonly #highestVersions = new Map<string, number>();
   readonly #values = new Map<string, string>();
   /** In no order at all. */
-  readonly #copies: Copy[] = [];
+  readonly #backupMessages: BackupMessage[] = [];
   /** Nobody counts on what is gone. */
-  #isWell = true;
+  #isRecovered = true;
   failures = 0;
-  #sessions = 0;
-  #writes = 0;
+  #lastSessionId = 0;
+  #writeCount = 0;
 
-  constructor(seed: number, options: CacheWorldOptions) {
+  constructor(seed: number, options: CacheSimulationOptions) {
     const random = seededRandom(seed);
     this.#random = () => random.uint32() / 2 ** 32;
     this.#options = options;
     this.#keys = Array.from({ length: options.keys }, (_, i) => `k${i}`);
-    this.directory = new Directory((session, what) => {
-      this.players.find((player) => player.session === session)?.down.push(what);
+    this.directory = new FakeCacheShard((session, event) => {
+      this.caches.find((cache) => cache.session === session)?.fromShard.push(event);
     }, options.sharers_max);
     for (let i = 0; i < options.caches; i++) {
-      const rate = 0.975 + 0.05 * this.#random();
-      this.players.push(new Player(`n${i + 1}`, rate, this.#controller(), ++this.#sessions));
+      const clockRate = 0.975 + 0.05 * this.#random();
+      this.caches.push(new SimulatedCache(`n${i + 1}`, clockRate, this.#createController(), ++this.#lastSessionId));
     }
-    for (const player of this.players) player.controller.onLeaseValid(0);
+    for (const cache of this.caches) cache.controller.onLeaseValid(0);
   }
 
   /** Lets so many things happen, then heals everything and waits until all requests have ended. */
-  play(steps: number): void {
+  runSteps(steps: number): void {
     for (let i = 0; i < steps; i++) this.#step();
-    this.rest();
+    this.drainAndCheck();
   }
 
   /** Nothing else is begun, and nothing fails any more: every request has to end. Then all lines come back. */
-  rest(): void {
-    for (const player of this.players) if (!player.sure) this.#renew(player);
+  drainAndCheck(): void {
+    for (const cache of this.caches) if (!cache.hasLease) this.#renewSession(cache);
     this.#settle();
-    for (const { id, waiting } of this.players)
+    for (const { id, waiting } of this.caches)
       expect([...waiting], `requests that never complete on ${id}`).to.deep.equal([]);
     for (const key of this.#keys) {
       const { version } = this.directory.row(key);
-      expect(version, `version of ${key} stored on the shard`).to.be.at.least(this.#floor.get(key) ?? 0);
+      expect(version, `version of ${key} stored on the shard`).to.be.at.least(this.#highestVersions.get(key) ?? 0);
     }
-    for (const player of this.players) this.#act(player, () => player.controller.evictAll(this.#clock(player)));
+    for (const cache of this.caches)
+      this.#runAndExecute(cache, () => cache.controller.evictAll(this.#localTime(cache)));
     this.#settle();
-    for (const { id, controller } of this.players)
+    for (const { id, controller } of this.caches)
       expect([controller.heldCount, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([
         0, 0,
       ]);
@@ -130,111 +131,113 @@ export class CacheWorld {
     for (let i = 0; i < 20_000; i++) {
       this.now_ms += 5;
       this.directory.now_ms = this.now_ms;
-      for (const player of this.players) this.#tick(player);
-      if (this.#options.backups) this.#back();
-      const player = this.#any(this.players.filter(({ up, down }) => up.length + down.length > 0));
-      if (player !== undefined) this.#travel(player);
-      else if (this.#over.size > 0) this.#sweep();
+      for (const cache of this.caches) this.#tick(cache);
+      if (this.#options.backups) this.#deliverBackupMessage();
+      const cache = this.#pickRandom(
+        this.caches.filter(({ toShard, fromShard }) => toShard.length + fromShard.length > 0),
+      );
+      if (cache !== undefined) this.#deliverShardMessage(cache);
+      else if (this.#endedSessions.size > 0) this.#sweep();
       else if (
         this.directory.orphans().length === 0 &&
-        this.players.every(({ waiting, controller }) => waiting.size === 0 && controller.history.linesByState.M === 0)
+        this.caches.every(({ waiting, controller }) => waiting.size === 0 && controller.history.linesByState.M === 0)
       )
         break;
     }
   }
 
-  read(player: Player, key: string): void {
-    const request = this.#begin(player, key, null);
-    const line = player.controller.tryHit(key, this.#clock(player));
-    if (line !== undefined) this.#answered(player, request, line.safe);
-    else player.controller.read(key, request, this.#clock(player));
-    this.#collect(player);
+  read(cache: SimulatedCache, key: string): void {
+    const request = this.#beginRequest(cache, key, null);
+    const line = cache.controller.tryHit(key, this.#localTime(cache));
+    if (line !== undefined) this.#checkResponse(cache, request, line.safe);
+    else cache.controller.read(key, request, this.#localTime(cache));
+    this.#executeActions(cache);
   }
 
-  write(player: Player, key: string, change: Partial<CacheWrite> = {}): void {
-    const whole = { value: Buffer.from(`w${++this.#writes}`), expire_ms: 0, condition: null, ...change };
-    const request = this.#begin(player, key, whole);
-    player.controller.write(key, whole, request, this.#clock(player));
-    this.#collect(player);
+  write(cache: SimulatedCache, key: string, change: Partial<CacheWrite> = {}): void {
+    const fullChange = { value: Buffer.from(`w${++this.#writeCount}`), expire_ms: 0, condition: null, ...change };
+    const request = this.#beginRequest(cache, key, fullChange);
+    cache.controller.write(key, fullChange, request, this.#localTime(cache));
+    this.#executeActions(cache);
   }
 
   #step(): void {
-    const player = this.#any(this.players) as Player;
-    const key = this.#any(this.#keys) as string;
-    const dice = this.#random();
+    const cache = this.#pickRandom(this.caches) as SimulatedCache;
+    const key = this.#pickRandom(this.#keys) as string;
+    const roll = this.#random();
     this.now_ms += this.#random() < 0.02 ? 200 : this.#random();
     this.directory.now_ms = this.now_ms;
-    if (dice < 0.12) this.read(player, key);
-    else if (dice < 0.2) this.write(player, key, this.#anyChange(key));
-    else if (dice < 0.21) this.#act(player, () => player.controller.evict(key, this.#clock(player)));
-    else if (dice < 0.215) this.#order(player, key);
-    else if (dice < 0.23) this.#foretell(player);
-    else if (dice < 0.25) this.#tick(player);
-    else if (dice < 0.26 && this.#mayFail()) this.#fail(player);
-    else if (dice < 0.28 && this.#over.size > 0) this.#sweep();
-    else if (dice < 0.3 && !player.sure) this.#turnAway(player);
-    else if (dice < 0.32 && !player.sure && !player.cutOff) this.#renew(player);
-    else if (dice < 0.36 && this.#options.backups) this.#choose(player);
-    else if (dice < 0.55 && this.#options.backups) this.#back();
-    else this.#travel(player);
+    if (roll < 0.12) this.read(cache, key);
+    else if (roll < 0.2) this.write(cache, key, this.#randomChange(key));
+    else if (roll < 0.21) this.#runAndExecute(cache, () => cache.controller.evict(key, this.#localTime(cache)));
+    else if (roll < 0.215) this.#runOperatorCommand(cache, key);
+    else if (roll < 0.23) this.#announceCommand(cache);
+    else if (roll < 0.25) this.#tick(cache);
+    else if (roll < 0.26 && this.#canFail()) this.#injectFailure(cache);
+    else if (roll < 0.28 && this.#endedSessions.size > 0) this.#sweep();
+    else if (roll < 0.3 && !cache.hasLease) this.#rejectWaiters(cache);
+    else if (roll < 0.32 && !cache.hasLease && !cache.isPartitioned) this.#renewSession(cache);
+    else if (roll < 0.36 && this.#options.backups) this.#chooseBackupReplica(cache);
+    else if (roll < 0.55 && this.#options.backups) this.#deliverBackupMessage();
+    else this.#deliverShardMessage(cache);
   }
 
   /** People change how much it holds, or have it bring a row up to date. */
-  #order(player: Player, key: string): void {
+  #runOperatorCommand(cache: SimulatedCache, key: string): void {
     const { lines_max = 1000 } = this.#options.settings ?? {};
-    this.#act(player, () => {
-      const now = this.#clock(player);
-      if (this.#random() < 0.5) player.controller.flush(key, now);
-      else player.controller.resize(this.#random() < 0.5 ? 1 : lines_max, now);
+    this.#runAndExecute(cache, () => {
+      const now = this.#localTime(cache);
+      if (this.#random() < 0.5) cache.controller.flush(key, now);
+      else cache.controller.resize(this.#random() < 0.5 ? 1 : lines_max, now);
     });
   }
 
   /** What is on its way is known to be coming, and may never come. */
-  #foretell({ session, up }: Player): void {
-    const command = this.#any(up)?.command;
-    if (command?.kind === 'take') this.directory.foretell(session, command.key, command.mode);
+  #announceCommand({ session, toShard }: SimulatedCache): void {
+    const command = this.#pickRandom(toShard)?.command;
+    if (command?.kind === 'take') this.directory.recallEarly(session, command.key, command.mode);
   }
 
-  #anyChange(key: string): Partial<CacheWrite> {
-    const dice = this.#random();
-    if (dice < 0.1) return { value: null };
-    if (dice < 0.2) return { expire_ms: 1 + Math.floor(100 * this.#random()) };
-    if (dice < 0.3) return { condition: ['version', this.#floor.get(key) ?? 0] };
+  #randomChange(key: string): Partial<CacheWrite> {
+    const roll = this.#random();
+    if (roll < 0.1) return { value: null };
+    if (roll < 0.2) return { expire_ms: 1 + Math.floor(100 * this.#random()) };
+    if (roll < 0.3) return { condition: ['version', this.#highestVersions.get(key) ?? 0] };
     return {};
   }
 
   /** Something of what is on its way arrives. */
-  #travel(player: Player): void {
-    const { up, down, controller } = player;
-    if (player.cutOff) {
-      player.cutOff = this.#random() < 0.97;
+  #deliverShardMessage(cache: SimulatedCache): void {
+    const { toShard, fromShard, controller } = cache;
+    if (cache.isPartitioned) {
+      cache.isPartitioned = this.#random() < 0.97;
       return;
     }
-    if (up.length > 0 && (down.length === 0 || this.#random() < 0.5)) {
-      const sent = up.shift() as Player['up'][number];
+    if (toShard.length > 0 && (fromShard.length === 0 || this.#random() < 0.5)) {
+      const sent = toShard.shift() as SimulatedCache['toShard'][number];
       const { key } = sent.command;
       if (sent.command.kind === 'take' && this.#random() < 0.02)
-        down.push({ kind: this.#random() < 0.5 ? 'refused' : 'unanswered', key });
-      else this.#apply(player.session, sent);
+        fromShard.push({ kind: this.#random() < 0.5 ? 'refused' : 'unanswered', key });
+      else this.#apply(cache.session, sent);
       return;
     }
-    if (down.length === 0) return;
-    const at = Math.floor(this.#random() * down.length);
-    const what = down[at] as Told;
+    if (fromShard.length === 0) return;
+    const index = Math.floor(this.#random() * fromShard.length);
+    const event = fromShard[index] as ShardMessage;
     // A recall is told again and again until the line is back, and may come once more after that.
-    if (what.kind !== 'recall' || this.#random() < 0.8) down.splice(at, 1);
-    const now = this.#clock(player);
-    this.trace.push(`${player.id} receives ${what.kind} ${what.key} ${JSON.stringify(what)}`);
-    this.#act(player, () => {
-      if (what.kind === 'grant') controller.onGrant(what.key, what.grant, now);
-      else if (what.kind === 'recall') controller.onRecall(what.key, what.grant, what.to, now);
-      else if (what.kind === 'flushed') controller.onFlushed(what.key, what.grant, what.version, what.backup, now);
-      else if (what.kind === 'unanswered') controller.onGrantTimeout(what.key, now);
-      else for (const request of controller.onGrantRejected(what.key)) player.waiting.delete(request);
+    if (event.kind !== 'recall' || this.#random() < 0.8) fromShard.splice(index, 1);
+    const now = this.#localTime(cache);
+    this.trace.push(`${cache.id} receives ${event.kind} ${event.key} ${JSON.stringify(event)}`);
+    this.#runAndExecute(cache, () => {
+      if (event.kind === 'grant') controller.onGrant(event.key, event.grant, now);
+      else if (event.kind === 'recall') controller.onRecall(event.key, event.grant, event.to, now);
+      else if (event.kind === 'flushed') controller.onFlushed(event.key, event.grant, event.version, event.backup, now);
+      else if (event.kind === 'unanswered') controller.onGrantTimeout(event.key, now);
+      else for (const request of controller.onGrantRejected(event.key)) cache.waiting.delete(request);
     });
   }
 
-  #apply(session: number, { command, left_ms }: Player['up'][number]): void {
+  #apply(session: number, { command, left_ms }: SimulatedCache['toShard'][number]): void {
     this.trace.push(`the shard applies ${command.kind} ${command.key} of session ${session}`);
     if (command.kind === 'take') this.directory.take(session, command.key, command.mode, command.backup);
     else {
@@ -244,36 +247,38 @@ export class CacheWorld {
     }
   }
 
-  #mayFail(): boolean {
+  #canFail(): boolean {
     if (!this.#options.failures) return false;
-    return !this.#options.backups || this.#isWell || this.#hasRecovered();
+    return !this.#options.backups || this.#isRecovered || this.#hasRecovered();
   }
 
   /** The rows have all that was told, and nobody counts on a session in doubt. */
   #hasRecovered(): boolean {
-    const fit = new Set([0, ...this.players.filter(({ sure }) => sure).map(({ session }) => session)]);
+    const validSessions = new Set([0, ...this.caches.filter(({ hasLease }) => hasLease).map(({ session }) => session)]);
     const rows = this.#keys.map((key) => ({ key, ...this.directory.row(key) }));
-    this.#isWell =
-      rows.every(({ key, version }) => version >= (this.#floor.get(key) ?? 0)) &&
+    this.#isRecovered =
+      rows.every(({ key, version }) => version >= (this.#highestVersions.get(key) ?? 0)) &&
       rows.every((row) =>
-        [row.backup, ...row.holders.keys(), ...row.waiting.map(({ session }) => session)].every((one) => fit.has(one)),
+        [row.backup, ...row.holders.keys(), ...row.waiting.map(({ session }) => session)].every((item) =>
+          validSessions.has(item),
+        ),
       ) &&
-      this.players.every(({ controller }) =>
-        [...controller.list()].every(([, state, , backup]) => state !== 'M' || fit.has(backup)),
+      this.caches.every(({ controller }) =>
+        [...controller.list()].every(([, state, , backup]) => state !== 'M' || validSessions.has(backup)),
       );
-    return this.#isWell;
+    return this.#isRecovered;
   }
 
   /** An owner looks for somebody who is up, as far as it can tell. */
-  #choose(player: Player): void {
-    const other = this.#any(this.players.filter((one) => one !== player));
-    this.#act(player, () => player.controller.setBackupReplica(other?.session ?? 0, this.#clock(player)));
+  #chooseBackupReplica(cache: SimulatedCache): void {
+    const other = this.#pickRandom(this.caches.filter((item) => item !== cache));
+    this.#runAndExecute(cache, () => cache.controller.setBackupReplica(other?.session ?? 0, this.#localTime(cache)));
   }
 
   /** Something between owners and backups arrives, or a backup answers for an owner that is gone. */
-  #back(): void {
-    const orphan = this.#any(this.directory.orphans());
-    const successor = this.players.find(({ session }) => session === orphan?.backup);
+  #deliverBackupMessage(): void {
+    const orphan = this.#pickRandom(this.directory.orphans());
+    const successor = this.caches.find(({ session }) => session === orphan?.backup);
     if (orphan !== undefined && successor !== undefined) {
       const record = successor.backups.seal(orphan.owner).get(orphan.key) ?? null;
       const sent = record && { value: record.value, version: record.version, expire_left_ms: 0 };
@@ -281,149 +286,156 @@ export class CacheWorld {
       this.directory.recover(successor.session, orphan.owner, orphan.key, sent);
       return;
     }
-    const copy = this.#copies.splice(Math.floor(this.#random() * this.#copies.length), 1)[0];
-    if (copy === undefined) return;
-    const { owner, backup, key } = copy;
-    if ('kept' in copy) {
-      const player = this.players.find(({ session }) => session === owner);
-      if (player !== undefined)
-        this.#act(player, () => player.controller.onBackupAck(key, backup, copy.kept, this.#clock(player)));
+    const message = this.#backupMessages.splice(Math.floor(this.#random() * this.#backupMessages.length), 1)[0];
+    if (message === undefined) return;
+    const { owner, backup, key } = message;
+    if ('kept' in message) {
+      const cache = this.caches.find(({ session }) => session === owner);
+      if (cache !== undefined)
+        this.#runAndExecute(cache, () =>
+          cache.controller.onBackupAck(key, backup, message.kept, this.#localTime(cache)),
+        );
       return;
     }
-    const player = this.players.find(({ session }) => session === backup);
+    const cache = this.caches.find(({ session }) => session === backup);
     // What is meant for a former life of it finds nobody.
-    if (player?.sure && player.backups.store(owner, key, copy.record))
-      this.#copies.push({ owner, backup, key, kept: copy.record.version });
+    if (cache?.hasLease && cache.backups.store(owner, key, message.record))
+      this.#backupMessages.push({ owner, backup, key, kept: message.record.version });
   }
 
   /** A crash; or it stands still, and may lose its session meanwhile. */
-  #fail(player: Player): void {
-    const dice = this.#random();
-    this.#isWell = false;
+  #injectFailure(cache: SimulatedCache): void {
+    const roll = this.#random();
+    this.#isRecovered = false;
     this.failures++;
-    player.sure = false;
-    if (dice < 0.4) {
-      this.trace.push(`${player.id} crashes`);
-      this.#over.add(player.session);
-      player.controller = this.#controller();
-      player.waiting.clear();
+    cache.hasLease = false;
+    if (roll < 0.4) {
+      this.trace.push(`${cache.id} crashes`);
+      this.#endedSessions.add(cache.session);
+      cache.controller = this.#createController();
+      cache.waiting.clear();
       // What it sent is on its way, and may arrive before the shard knows.
-      for (const command of player.up) if (this.#random() < 0.5) this.#apply(player.session, command);
-      this.#restart(player);
+      for (const command of cache.toShard) if (this.#random() < 0.5) this.#apply(cache.session, command);
+      this.#restart(cache);
       return;
     }
-    player.controller.onLeaseUncertain();
-    player.cutOff = this.#random() < 0.7;
-    this.trace.push(`${player.id} has no valid lease`);
-    if (dice < 0.7) this.#over.add(player.session);
+    cache.controller.onLeaseUncertain();
+    cache.isPartitioned = this.#random() < 0.7;
+    this.trace.push(`${cache.id} has no valid lease`);
+    if (roll < 0.7) this.#endedSessions.add(cache.session);
   }
 
   /** It sends those who wait to another cache. */
-  #turnAway(player: Player): void {
-    this.trace.push(`${player.id} rejects all waiting requests`);
-    for (const request of player.controller.abandonRequests()) player.waiting.delete(request);
+  #rejectWaiters(cache: SimulatedCache): void {
+    this.trace.push(`${cache.id} rejects all waiting requests`);
+    for (const request of cache.controller.abandonRequests()) cache.waiting.delete(request);
   }
 
   /** It hears whether its session lives. */
-  #renew(player: Player): void {
-    if (this.#isOver(player.session)) {
-      this.trace.push(`${player.id} learns that its session has ended`);
-      this.#act(player, () => player.controller.onSessionEnded(this.#clock(player)));
-      this.#restart(player);
+  #renewSession(cache: SimulatedCache): void {
+    if (this.#hasSessionEnded(cache.session)) {
+      this.trace.push(`${cache.id} learns that its session has ended`);
+      this.#runAndExecute(cache, () => cache.controller.onSessionEnded(this.#localTime(cache)));
+      this.#restart(cache);
     } else {
-      player.sure = true;
-      this.#act(player, () => player.controller.onLeaseValid(this.#clock(player)));
+      cache.hasLease = true;
+      this.#runAndExecute(cache, () => cache.controller.onLeaseValid(this.#localTime(cache)));
     }
   }
 
-  #restart(player: Player): void {
-    player.session = ++this.#sessions;
-    player.cutOff = false;
-    player.backups.clear();
-    player.up = [];
-    player.down = [];
-    player.sure = true;
-    this.#act(player, () => player.controller.onLeaseValid(this.#clock(player)));
+  #restart(cache: SimulatedCache): void {
+    cache.session = ++this.#lastSessionId;
+    cache.isPartitioned = false;
+    cache.backups.clear();
+    cache.toShard = [];
+    cache.fromShard = [];
+    cache.hasLease = true;
+    this.#runAndExecute(cache, () => cache.controller.onLeaseValid(this.#localTime(cache)));
   }
 
-  readonly #swept = new Set<number>();
+  readonly #sweptSessions = new Set<number>();
 
-  #isOver(session: number): boolean {
-    return this.#over.has(session) || this.#swept.has(session);
+  #hasSessionEnded(session: number): boolean {
+    return this.#endedSessions.has(session) || this.#sweptSessions.has(session);
   }
 
   #sweep(): void {
-    const [session] = this.#over;
+    const [session] = this.#endedSessions;
     if (session === undefined) return;
-    this.#over.delete(session);
-    this.#swept.add(session);
+    this.#endedSessions.delete(session);
+    this.#sweptSessions.add(session);
     this.trace.push(`the shard sweeps session ${session}`);
     this.directory.sweep(session);
   }
 
-  #tick(player: Player): void {
-    this.#act(player, () => player.controller.tick(this.#clock(player)));
+  #tick(cache: SimulatedCache): void {
+    this.#runAndExecute(cache, () => cache.controller.tick(this.#localTime(cache)));
   }
 
-  #act(player: Player, act: () => void): void {
+  #runAndExecute(cache: SimulatedCache, act: () => void): void {
     act();
-    this.#collect(player);
+    this.#executeActions(cache);
   }
 
   /** Does what the controller wants done. */
-  #collect(player: Player): void {
-    for (const action of player.controller.drainActions()) {
+  #executeActions(cache: SimulatedCache): void {
+    for (const action of cache.controller.drainActions()) {
       switch (action.kind) {
         case 'take':
-          player.up.push({ command: action, left_ms: 0 });
+          cache.toShard.push({ command: action, left_ms: 0 });
           break;
         case 'give': {
           const until_ms = action.record?.until_ms ?? Number.POSITIVE_INFINITY;
-          const left_ms = until_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, until_ms - this.#clock(player));
-          player.up.push({ command: action, left_ms });
+          const left_ms = until_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, until_ms - this.#localTime(cache));
+          cache.toShard.push({ command: action, left_ms });
           break;
         }
         case 'record':
-          this.#copies.push({ owner: player.session, backup: action.backup, key: action.key, record: action.record });
+          this.#backupMessages.push({
+            owner: cache.session,
+            backup: action.backup,
+            key: action.key,
+            record: action.record,
+          });
           break;
         case 'tell':
         case 'refuse':
-          this.#answered(player, action.request, action.record);
+          this.#checkResponse(cache, action.request, action.record);
           break;
         case 'drop':
-          player.waiting.delete(action.request);
+          cache.waiting.delete(action.request);
           break;
         default:
       }
     }
   }
 
-  #begin(player: Player, key: string, change: CacheWrite | null): Request {
-    const request = { key, change, floor: this.#floor.get(key) ?? 0 };
-    player.waiting.add(request);
-    this.trace.push(`${player.id} ${change === null ? 'reads' : 'writes'} ${key} ${change?.value ?? ''}`);
+  #beginRequest(cache: SimulatedCache, key: string, change: CacheWrite | null): CacheRequest {
+    const request = { key, change, minVersion: this.#highestVersions.get(key) ?? 0 };
+    cache.waiting.add(request);
+    this.trace.push(`${cache.id} ${change === null ? 'reads' : 'writes'} ${key} ${change?.value ?? ''}`);
     return request;
   }
 
   /** Versions of a key only grow, nobody is told less than was told before he asked, and a version has one value for all. */
-  #answered(player: Player, request: Request, { value, version }: LineRecord): void {
-    const { key, floor } = request;
+  #checkResponse(cache: SimulatedCache, request: CacheRequest, { value, version }: LineRecord): void {
+    const { key, minVersion } = request;
     const text = value === null ? 'nothing' : `${value}`;
-    this.trace.push(`${player.id} returns ${key} ${text}, version ${version}`);
-    expect(player.waiting.delete(request), 'a request gets exactly one response').to.equal(true);
-    expect(version, `${player.id} returned a stale version of ${key}`).to.be.at.least(floor);
+    this.trace.push(`${cache.id} returns ${key} ${text}, version ${version}`);
+    expect(cache.waiting.delete(request), 'a request gets exactly one response').to.equal(true);
+    expect(version, `${cache.id} returned a stale version of ${key}`).to.be.at.least(minVersion);
     const known = this.#values.get(`${key} ${version}`);
     if (known !== undefined) expect(text, `version ${version} of ${key}`).to.equal(known);
     this.#values.set(`${key} ${version}`, text);
-    this.#floor.set(key, Math.max(version, this.#floor.get(key) ?? 0));
-    this.told++;
+    this.#highestVersions.set(key, Math.max(version, this.#highestVersions.get(key) ?? 0));
+    this.responseCount++;
   }
 
-  #clock({ rate }: Player): number {
-    return this.now_ms * rate;
+  #localTime({ clockRate }: SimulatedCache): number {
+    return this.now_ms * clockRate;
   }
 
-  #controller(): CacheController<Request> {
+  #createController(): CacheController<CacheRequest> {
     return new CacheController({
       lines_max: 1000,
       bytes_max: 1 << 20,
@@ -434,7 +446,7 @@ export class CacheWorld {
     });
   }
 
-  #any<T>(items: readonly T[]): T | undefined {
+  #pickRandom<T>(items: readonly T[]): T | undefined {
     return items[Math.floor(this.#random() * items.length)];
   }
 }

@@ -11,7 +11,7 @@ import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type CertificateOptions, generateKeys, TestCertificateAuthority } from '../authority.js';
 import { until } from '../integration/until.js';
 
-type Files = Record<keyof PemFiles, string | Buffer>;
+type CertificateContents = Record<keyof PemFiles, string | Buffer>;
 
 const NAME = 'concord';
 const EXPIRED = { from: -9, days: -1 };
@@ -20,54 +20,57 @@ const DAY_MS = 86_400_000;
 
 describe('certificate file validation', () => {
   const root = new TestCertificateAuthority('Root');
-  const good = root.issueNodeCertificate(NAME);
-  let folder: string;
+  const validFiles = root.issueNodeCertificate(NAME);
+  let directory: string;
   before(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-validation-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-validation-'));
   });
-  after(() => rmSync(folder, { recursive: true }));
+  after(() => rmSync(directory, { recursive: true }));
 
-  const write = (files: Files) => {
-    const paths = pemPathsIn(folder);
+  const writeFiles = (files: CertificateContents) => {
+    const paths = pemPathsIn(directory);
     for (const name of ['cert', 'key', 'ca'] as const) writeFileSync(paths[name], files[name]);
     return { ...paths, tls_name: '' };
   };
-  const verdict = (files: Files) =>
-    readCertificates(write(files)).then(
+  const validate = (files: CertificateContents) =>
+    readCertificates(writeFiles(files)).then(
       () => 'accepted',
       (error: Error) => error.message,
     );
-  const below = (options: CertificateOptions): PemFiles => {
+  const chainWithIntermediate = (options: CertificateOptions): PemFiles => {
     const issuer = new TestCertificateAuthority('Issuing', { ...options, issuer: root });
     const files = issuer.issueNodeCertificate(NAME);
     return { ...files, cert: files.cert + issuer.ca, ca: root.ca };
   };
   const issuing = new TestCertificateAuthority('Issuing', { issuer: root });
   const issued = issuing.issueNodeCertificate(NAME);
-  const encrypted = (type: 'pkcs8' | 'sec1') =>
+  const createEncryptedKey = (type: 'pkcs8' | 'sec1') =>
     generateKeys().privateKey.export({ type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'secret' });
 
-  const refused: Record<string, readonly [() => Files, RegExp]> = {
+  const rejectedCases: Record<string, readonly [() => CertificateContents, RegExp]> = {
     'an expired certificate': [() => root.issueNodeCertificate(NAME, EXPIRED), /cert expired at/],
     'a certificate that is not yet valid': [() => root.issueNodeCertificate(NAME, FUTURE), /cert is not yet valid/],
-    'an expired intermediate': [() => below(EXPIRED), /intermediate certificate "CN=Issuing" expired/],
-    'an intermediate that is not yet valid': [() => below(FUTURE), /"CN=Issuing" is not yet valid/],
-    'an expired root': [() => ({ ...good, ca: root.reissue(EXPIRED) }), /root certificate "CN=Root" expired/],
+    'an expired intermediate': [() => chainWithIntermediate(EXPIRED), /intermediate certificate "CN=Issuing" expired/],
+    'an intermediate that is not yet valid': [() => chainWithIntermediate(FUTURE), /"CN=Issuing" is not yet valid/],
+    'an expired root': [() => ({ ...validFiles, ca: root.reissue(EXPIRED) }), /root certificate "CN=Root" expired/],
     'an expired root next to its intermediate': [
       () => ({ ...issued, ca: issuing.ca + root.reissue(EXPIRED) }),
       /"CN=Root" expired/,
     ],
     'an issuer that is restricted to server authentication': [
-      () => below({ purposes: 'serverAuth' }),
+      () => chainWithIntermediate({ purposes: 'serverAuth' }),
       /extended key usage of the issuer/,
     ],
     'a server-only issuer that is the only certificate in `ca`': [
       () => ({ ...issued, ca: issuing.reissue({ issuer: root, purposes: 'serverAuth' }) }),
       /extended key usage of the issuer/,
     ],
-    'an issuer that is not permitted to sign certificates': [() => below({ usage: 'digitalSignature' }), /keyCertSign/],
+    'an issuer that is not permitted to sign certificates': [
+      () => chainWithIntermediate({ usage: 'digitalSignature' }),
+      /keyCertSign/,
+    ],
     'a name outside the name constraints of the issuer': [
-      () => below({ permittedDomain: 'corp.example' }),
+      () => chainWithIntermediate({ permittedDomain: 'corp.example' }),
       /name constraints/,
     ],
     'a key that is not permitted to sign': [
@@ -83,29 +86,34 @@ describe('certificate file validation', () => {
       () => root.issueNodeCertificate(NAME, { keys: generateKeyPairSync('ec', { namedCurve: 'secp256k1' }) }),
       /this type of key/,
     ],
-    'an encrypted PKCS#8 key': [() => ({ ...good, key: encrypted('pkcs8') }), /key is encrypted/],
-    'an encrypted SEC1 key': [() => ({ ...good, key: encrypted('sec1') }), /key is encrypted/],
+    'an encrypted PKCS#8 key': [() => ({ ...validFiles, key: createEncryptedKey('pkcs8') }), /key is encrypted/],
+    'an encrypted SEC1 key': [() => ({ ...validFiles, key: createEncryptedKey('sec1') }), /key is encrypted/],
     'a chain in the wrong order': [() => ({ ...issued, cert: issuing.ca + issued.cert }), /wrong order/],
     'a missing intermediate': [() => ({ ...issued, ca: root.ca }), /"CN=Issuing".*missing intermediate/],
     'PEM blocks in `ca` that are joined without a newline': [
-      () => ({ ...good, ca: issuing.ca.trim() + root.ca }),
+      () => ({ ...validFiles, ca: issuing.ca.trim() + root.ca }),
       /without a newline/,
     ],
-    'a truncated ca': [() => ({ ...good, ca: root.ca + issuing.ca.slice(0, 200) }), /ca is truncated/],
-    'a DER file': [() => ({ ...good, cert: new X509Certificate(good.cert).raw }), /cert is in DER format/],
-    'a PKCS#12 file': [() => ({ ...good, key: Buffer.from('308204000201033082', 'hex') }), /key is a PKCS#12 file/],
-    'swapped files': [() => ({ ...good, cert: good.key }), /paths are not swapped/],
+    'a truncated ca': [() => ({ ...validFiles, ca: root.ca + issuing.ca.slice(0, 200) }), /ca is truncated/],
+    'a DER file': [() => ({ ...validFiles, cert: new X509Certificate(validFiles.cert).raw }), /cert is in DER format/],
+    'a PKCS#12 file': [
+      () => ({ ...validFiles, key: Buffer.from('308204000201033082', 'hex') }),
+      /key is a PKCS#12 file/,
+    ],
+    'swapped files': [() => ({ ...validFiles, cert: validFiles.key }), /paths are not swapped/],
   };
-  for (const [what, [files, cause]] of Object.entries(refused))
-    it(`rejects ${what}, and names the cause`, async () => {
-      expect(await verdict(files())).to.match(cause);
+  for (const [label, [files, cause]] of Object.entries(rejectedCases))
+    it(`rejects ${label}, and names the cause`, async () => {
+      expect(await validate(files())).to.match(cause);
     });
 
   it('accepts files with a byte order mark, CRLF or UTF-16, and PEM blocks in `cert` without a newline between them', async () => {
-    const windows = (text: string) => `\uFEFF${text.replaceAll('\n', '\r\n')}`;
-    const cert = windows(issued.cert.trim() + issuing.ca);
-    const key = Buffer.from(windows(issued.key), 'utf16le');
-    expect(await verdict({ cert, key, ca: Buffer.from(windows(root.ca), 'utf16le').swap16() })).to.equal('accepted');
+    const toWindowsText = (text: string) => `\uFEFF${text.replaceAll('\n', '\r\n')}`;
+    const cert = toWindowsText(issued.cert.trim() + issuing.ca);
+    const key = Buffer.from(toWindowsText(issued.key), 'utf16le');
+    expect(await validate({ cert, key, ca: Buffer.from(toWindowsText(root.ca), 'utf16le').swap16() })).to.equal(
+      'accepted',
+    );
   });
 
   it('ignores expired and short-lived copies of a CA certificate in any order, including for the expiry date', async () => {
@@ -114,44 +122,44 @@ describe('certificate file validation', () => {
       issuing.reissue({ ...dates, issuer: root }),
     ]);
     for (const ca of [copies.join(''), copies.reverse().join('')]) {
-      const credentials = await readCertificates(write({ ...issued, ca }));
+      const credentials = await readCertificates(writeFiles({ ...issued, ca }));
       expect(credentials?.expires_at).to.be.above(Date.now() + 29 * DAY_MS);
     }
   });
 
   describe('certificate reload', () => {
-    const start = () => {
+    const startReloader = () => {
       const events: string[] = [];
-      const keeper = new CertificateReloader(write(good), new TlsNetwork(parseCredentials(good)), {
+      const reloader = new CertificateReloader(writeFiles(validFiles), new TlsNetwork(parseCredentials(validFiles)), {
         onChanged: () => events.push('changed'),
         onInvalid: ({ message }) => events.push(message),
       });
-      return { keeper, events };
+      return { reloader, events };
     };
 
     it('keeps the working certificate if the new files are invalid, and reports the cause once', async () => {
-      const { keeper, events } = start();
-      write(root.issueNodeCertificate(NAME, EXPIRED));
-      await Promise.all([keeper.reload(), keeper.reload()]);
-      expect(keeper.files).to.deep.equal(good);
-      expect(events).to.deep.equal([keeper.rejectionReason]);
-      write(good);
-      await keeper.reload();
-      expect(keeper.rejectionReason).to.equal(null);
+      const { reloader, events } = startReloader();
+      writeFiles(root.issueNodeCertificate(NAME, EXPIRED));
+      await Promise.all([reloader.reload(), reloader.reload()]);
+      expect(reloader.files).to.deep.equal(validFiles);
+      expect(events).to.deep.equal([reloader.rejectionReason]);
+      writeFiles(validFiles);
+      await reloader.reload();
+      expect(reloader.rejectionReason).to.equal(null);
     });
 
     it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {
-      const { keeper, events } = start();
-      const early = root.issueNodeCertificate(NAME, { from: 3000 / DAY_MS });
-      write(early);
-      await keeper.reload();
+      const { reloader, events } = startReloader();
+      const futureFiles = root.issueNodeCertificate(NAME, { from: 3000 / DAY_MS });
+      writeFiles(futureFiles);
+      await reloader.reload();
       expect(events[0]).to.match(/not yet valid/);
-      await until('the certificate is in use', () => keeper.files.cert === early.cert);
+      await until('the certificate is in use', () => reloader.files.cert === futureFiles.cert);
     });
 
     it('names the users that a certificate from another CA would lock out', () => {
       const [older, newer] = [
-        parseCredentials(good),
+        parseCredentials(validFiles),
         parseCredentials(new TestCertificateAuthority('Other').issueNodeCertificate(NAME)),
       ];
       const user = (...authorities: (Buffer | null)[]) => ({

@@ -10,25 +10,25 @@ import { hashToString } from '../../node/services/files/rows.js';
 import { makeDurableDirectory } from '../../node/storage/folder.js';
 import { sha256 } from '../simulation/file-client.js';
 import { SimulatedDisk } from '../simulation/files.js';
-import { seeded, VirtualTime } from './virtual-time.js';
+import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
-const FOLDER = '/data/n1/files';
+const DIRECTORY = '/data/n1/files';
 
 const nameOf = (data: Buffer): string => hashToString(sha256(data));
 
 /** Bytes of their own for each number. */
-function chunk(number: number, length = 1000): { name: string; data: Buffer } {
+function createChunk(number: number, length = 1000): { name: string; data: Buffer } {
   const data = Buffer.alloc(length, `chunk ${number}.`);
   return { name: nameOf(data), data };
 }
 
-class StoreWorld {
+class ChunkStoreFixture {
   readonly time = new VirtualTime();
   readonly disk = new SimulatedDisk(this.time);
   store: ChunkStore;
 
   constructor() {
-    makeDurableDirectory(this.disk.mount(), dirname(FOLDER), () => {});
+    makeDurableDirectory(this.disk.mount(), dirname(DIRECTORY), () => {});
     this.time.settle();
     this.store = this.#open();
   }
@@ -36,20 +36,20 @@ class StoreWorld {
   /** As at the start of a node, which makes durable the names that it finds in its data folder. */
   #open(): ChunkStore {
     const files = this.disk.mount();
-    files.syncFolder(dirname(FOLDER), () => {});
+    files.syncFolder(dirname(DIRECTORY), () => {});
     this.time.settle();
-    return new ChunkStore(files, FOLDER, this.time);
+    return new ChunkStore(files, DIRECTORY, this.time);
   }
 
   /** Begins to write; `told` hears of the end: '' or the code of an error. */
-  write(number: number, length?: number, told: (code: string) => void = () => {}): void {
-    const { name, data } = chunk(number, length);
-    this.store.write(name, data, (error) => told(error === null ? '' : (error.code ?? '?')));
+  write(number: number, length?: number, onDone: (code: string) => void = () => {}): void {
+    const { name, data } = createChunk(number, length);
+    this.store.write(name, data, (error) => onDone(error === null ? '' : (error.code ?? '?')));
   }
 
   read(number: number, length?: number): Buffer | string | null {
     let result: Buffer | string | null = 'no answer';
-    this.store.read(chunk(number, length).name, (error, data) => {
+    this.store.read(createChunk(number, length).name, (error, data) => {
       result = error === null ? data : (error.code ?? '?');
     });
     this.time.settle();
@@ -57,26 +57,26 @@ class StoreWorld {
   }
 
   /** The process ends, and with `power` the power goes too; then another one opens what is there. */
-  restart(power?: number): void {
-    if (power === undefined) this.disk.kill();
-    else this.disk.crash({ random: seeded(power) });
+  restart(powerLossSeed?: number): void {
+    if (powerLossSeed === undefined) this.disk.kill();
+    else this.disk.crash({ random: xorshiftRandom(powerLossSeed) });
     this.time.settle();
     this.store = this.#open();
   }
 
   files(): string[] {
-    return this.disk.paths().map((path) => path.slice(FOLDER.length + 1));
+    return this.disk.paths().map((path) => path.slice(DIRECTORY.length + 1));
   }
 }
 
 /** One file of a hundred chunks, of which those from 0 to 9 and from 20 to 29 are still needed. */
-function mostlyRemoved(): StoreWorld {
-  const world = new StoreWorld();
-  world.time.settle();
-  for (let i = 0; i < 100; i++) world.write(i);
-  world.time.settle();
-  for (let i = 10; i < 100; i++) if (i < 20 || i >= 30) world.store.remove(chunk(i).name);
-  return world;
+function createMostlyRemovedPack(): ChunkStoreFixture {
+  const fixture = new ChunkStoreFixture();
+  fixture.time.settle();
+  for (let i = 0; i < 100; i++) fixture.write(i);
+  fixture.time.settle();
+  for (let i = 10; i < 100; i++) if (i < 20 || i >= 30) fixture.store.remove(createChunk(i).name);
+  return fixture;
 }
 
 describe('the chunk store', () => {
@@ -93,45 +93,46 @@ describe('the chunk store', () => {
     );
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
-        const world = new StoreWorld();
+        const fixture = new ChunkStoreFixture();
         const known = new Map<string, Buffer>();
         const durable = new Set<string>();
-        for (const one of steps) {
-          if ('write' in one) {
-            const { name, data } = chunk(one.write, one.length);
+        for (const action of steps) {
+          if ('write' in action) {
+            const { name, data } = createChunk(action.write, action.length);
             known.set(name, data);
-            world.write(one.write, one.length, (code) => code === '' && durable.add(name));
-          } else if ('grow' in one && known.size > 0) {
-            const before = [...known.values()][one.grow % known.size] ?? Buffer.alloc(0);
-            const parentBytes = Math.ceil((before.length * one.kept) / 100);
-            const added = Buffer.alloc(one.by, `${one.grow} more`);
+            fixture.write(action.write, action.length, (code) => code === '' && durable.add(name));
+          } else if ('grow' in action && known.size > 0) {
+            const before = [...known.values()][action.grow % known.size] ?? Buffer.alloc(0);
+            const parentBytes = Math.ceil((before.length * action.kept) / 100);
+            const added = Buffer.alloc(action.by, `${action.grow} more`);
             const data = Buffer.concat([before.subarray(0, parentBytes), added]);
             const name = nameOf(data);
             known.set(name, data);
-            world.store.writeAppended(name, { parent: nameOf(before), parentBytes }, added, (error) => {
+            fixture.store.writeAppended(name, { parent: nameOf(before), parentBytes }, added, (error) => {
               if (error === null) durable.add(name);
             });
-          } else if ('removeAny' in one && known.size > 0) {
-            const name = [...known.keys()][one.removeAny % known.size] ?? '';
+          } else if ('removeAny' in action && known.size > 0) {
+            const name = [...known.keys()][action.removeAny % known.size] ?? '';
             durable.delete(name);
-            world.store.remove(name);
-          } else if ('tidy' in one) world.store.compact();
-          else if ('pass' in one) for (let i = 0; i < one.pass; i++) world.time.step();
-          else if ('remove' in one) {
-            const { name } = chunk(one.remove, one.length);
+            fixture.store.remove(name);
+          } else if ('tidy' in action) fixture.store.compact();
+          else if ('pass' in action) for (let i = 0; i < action.pass; i++) fixture.time.step();
+          else if ('remove' in action) {
+            const { name } = createChunk(action.remove, action.length);
             durable.delete(name);
-            world.store.remove(name);
-          } else if ('crash' in one || 'kill' in one) world.restart('crash' in one ? one.crash : undefined);
+            fixture.store.remove(name);
+          } else if ('crash' in action || 'kill' in action)
+            fixture.restart('crash' in action ? action.crash : undefined);
         }
-        world.restart(7);
-        world.time.settle();
+        fixture.restart(7);
+        fixture.time.settle();
         for (const [name, data] of known) {
           let read: Buffer | null | undefined;
-          world.store.read(name, (error, found) => {
+          fixture.store.read(name, (error, found) => {
             expect(error).to.equal(null);
             read = found;
           });
-          world.time.settle();
+          fixture.time.settle();
           if (durable.has(name)) expect(read?.equals(data)).to.equal(true);
           else if (read != null) expect(matchesChunkHash(name, read)).to.equal(true);
         }
@@ -141,200 +142,203 @@ describe('the chunk store', () => {
   });
 
   it('uses space only for the appended bytes of a growing chunk, and keeps it in few fragments', () => {
-    const world = new StoreWorld();
-    const used = () =>
-      world.files().reduce((bytes, file) => bytes + world.disk.contents(`${FOLDER}/${file}`).length, 0);
+    const fixture = new ChunkStoreFixture();
+    const usedBytes = () =>
+      fixture.files().reduce((bytes, file) => bytes + fixture.disk.contents(`${DIRECTORY}/${file}`).length, 0);
     let data = Buffer.alloc(20_000, 'a');
-    world.store.write(nameOf(data), data, () => {});
-    world.time.settle();
-    const before = used();
+    fixture.store.write(nameOf(data), data, () => {});
+    fixture.time.settle();
+    const before = usedBytes();
     const lines = 255;
     for (let i = 0; i < lines; i++) {
       const line = Buffer.from(`line ${i} of a log that grows all the time\n`);
       const grown = Buffer.concat([data, line]);
       const growth = { parent: nameOf(data), parentBytes: data.length };
-      world.store.writeAppended(nameOf(grown), growth, line, (error) => expect(error).to.equal(null));
-      world.time.settle();
+      fixture.store.writeAppended(nameOf(grown), growth, line, (error) => expect(error).to.equal(null));
+      fixture.time.settle();
       data = grown;
     }
     // A name takes more than the line.
-    expect((used() - before) / lines).to.be.below(500);
-    world.disk.faults.slow({ operation: 'read', path: FOLDER, ms: 1 });
-    const began = world.time.now();
+    expect((usedBytes() - before) / lines).to.be.below(500);
+    fixture.disk.faults.slow({ operation: 'read', path: DIRECTORY, ms: 1 });
+    const start_ms = fixture.time.now();
     let read: unknown;
-    world.store.read(nameOf(data), (_, found) => {
-      read = [found?.equals(data), world.time.now() - began];
+    fixture.store.read(nameOf(data), (_, found) => {
+      read = [found?.equals(data), fixture.time.now() - start_ms];
     });
-    world.time.pass(100);
+    fixture.time.pass(100);
     // Eight at a time are read, and there are nine.
     expect(read).to.deep.equal([true, 2]);
   });
 
   it('writes concurrent chunks to one pack with a shared sync', () => {
-    const world = new StoreWorld();
-    world.time.settle();
+    const fixture = new ChunkStoreFixture();
+    fixture.time.settle();
     let written = 0;
-    for (let i = 0; i < 64; i++) world.write(i, 1000, () => written++);
-    world.time.settle();
-    expect([written, world.files()]).to.deep.equal([64, ['1']]);
+    for (let i = 0; i < 64; i++) fixture.write(i, 1000, () => written++);
+    fixture.time.settle();
+    expect([written, fixture.files()]).to.deep.equal([64, ['1']]);
   });
 
   it('deletes a pack with no needed chunks, and compacts a pack that is mostly garbage', () => {
-    const world = new StoreWorld();
-    for (let i = 0; i < 10; i++) world.write(i);
-    world.time.settle();
-    for (let i = 0; i < 9; i++) world.store.remove(chunk(i).name);
-    expect(world.files()).to.deep.equal(['1']);
-    world.store.compact();
-    world.time.settle();
-    expect([world.files(), world.read(9)]).to.deep.equal([['2'], chunk(9).data]);
-    world.store.remove(chunk(9).name);
-    world.time.settle();
-    expect(world.files()).to.deep.equal([]);
+    const fixture = new ChunkStoreFixture();
+    for (let i = 0; i < 10; i++) fixture.write(i);
+    fixture.time.settle();
+    for (let i = 0; i < 9; i++) fixture.store.remove(createChunk(i).name);
+    expect(fixture.files()).to.deep.equal(['1']);
+    fixture.store.compact();
+    fixture.time.settle();
+    expect([fixture.files(), fixture.read(9)]).to.deep.equal([['2'], createChunk(9).data]);
+    fixture.store.remove(createChunk(9).name);
+    fixture.time.settle();
+    expect(fixture.files()).to.deep.equal([]);
   });
 
   it('merges small packs, and rewrites each chunk only a few times', () => {
-    const world = new StoreWorld();
+    const fixture = new ChunkStoreFixture();
     for (let i = 0; i < 300; i++) {
-      world.write(i, 100);
-      world.time.settle();
+      fixture.write(i, 100);
+      fixture.time.settle();
     }
-    expect(world.files().length).to.be.below(100);
+    expect(fixture.files().length).to.be.below(100);
     for (let i = 300; i < 3000; i++) {
-      world.write(i, 100);
-      world.time.settle();
+      fixture.write(i, 100);
+      fixture.time.settle();
     }
-    const packs = Number(world.files().sort((a, b) => Number(b) - Number(a))[0]);
-    expect([packs < 3200, world.files().length < 100]).to.deep.equal([true, true]);
-    world.restart();
-    for (const i of [0, 150, 299]) expect(world.read(i, 100)).to.deep.equal(chunk(i, 100).data);
+    const packs = Number(fixture.files().sort((a, b) => Number(b) - Number(a))[0]);
+    expect([packs < 3200, fixture.files().length < 100]).to.deep.equal([true, true]);
+    fixture.restart();
+    for (const i of [0, 150, 299]) expect(fixture.read(i, 100)).to.deep.equal(createChunk(i, 100).data);
   });
 
   it('reads adjacent chunks together during compaction', () => {
-    const world = mostlyRemoved();
+    const fixture = createMostlyRemovedPack();
     // Those from 0 to 9 and from 20 to 29 take a read each: all further ones fail.
-    world.disk.faults.fail({ operation: 'read', path: FOLDER, code: 'EIO', skip: 2, times: 100 });
-    world.store.compact();
-    world.time.settle();
-    world.disk.faults.heal();
-    expect(world.files()).to.deep.equal(['2']);
-    for (const i of [0, 9, 20, 29]) expect(world.read(i)).to.deep.equal(chunk(i).data);
+    fixture.disk.faults.fail({ operation: 'read', path: DIRECTORY, code: 'EIO', skip: 2, times: 100 });
+    fixture.store.compact();
+    fixture.time.settle();
+    fixture.disk.faults.heal();
+    expect(fixture.files()).to.deep.equal(['2']);
+    for (const i of [0, 9, 20, 29]) expect(fixture.read(i)).to.deep.equal(createChunk(i).data);
   });
 
   it('limits a combined read to 256 KiB and to one pack', () => {
     const length = 100 << 10;
     const places = [1, 1, 1, 2].map((number, i) => ({ pack: { number }, offset: i * length, length }) as ChunkLocation);
-    expect(groupIntoRanges(places).map((stretch) => stretch.locations.length)).to.deep.equal([2, 1, 1]);
+    expect(groupIntoRanges(places).map((range) => range.locations.length)).to.deep.equal([2, 1, 1]);
   });
 
   it('moves a chunk during compaction even if an adjacent chunk is corrupt or unreadable', () => {
-    const stayed = (harm: (world: StoreWorld) => void) => {
-      const world = mostlyRemoved();
-      harm(world);
-      world.store.compact();
-      world.time.settle();
-      return Array.from({ length: 100 }, (_, i) => i).filter((i) => world.store.locate(chunk(i).name)?.file === '1');
+    const unmovedChunks = (injectFault: (fixture: ChunkStoreFixture) => void) => {
+      const fixture = createMostlyRemovedPack();
+      injectFault(fixture);
+      fixture.store.compact();
+      fixture.time.settle();
+      return Array.from({ length: 100 }, (_, i) => i).filter(
+        (i) => fixture.store.locate(createChunk(i).name)?.file === '1',
+      );
     };
-    const rot = ({ disk, store }: StoreWorld) =>
-      disk.flip(`${FOLDER}/1`, 8 * (store.locate(chunk(5).name)?.offset ?? 0));
-    expect(stayed(rot)).to.deep.equal([5]);
+    const corruptChunk = ({ disk, store }: ChunkStoreFixture) =>
+      disk.flip(`${DIRECTORY}/1`, 8 * (store.locate(createChunk(5).name)?.offset ?? 0));
+    expect(unmovedChunks(corruptChunk)).to.deep.equal([5]);
     // The reads of both rows of neighbours fail, and then that of the first chunk by itself.
-    const fail = ({ disk }: StoreWorld) => disk.faults.fail({ operation: 'read', path: FOLDER, code: 'EIO', times: 3 });
-    expect(stayed(fail)).to.deep.equal([0]);
+    const failReads = ({ disk }: ChunkStoreFixture) =>
+      disk.faults.fail({ operation: 'read', path: DIRECTORY, code: 'EIO', times: 3 });
+    expect(unmovedChunks(failReads)).to.deep.equal([0]);
   });
 
   it('detects a corrupt chunk on read, and allows it to be rewritten', () => {
-    const world = new StoreWorld();
-    for (const i of [1, 2]) world.write(i);
-    world.time.settle();
-    const { file = '', offset = 0 } = world.store.locate(chunk(1).name) ?? {};
-    world.disk.flip(`${FOLDER}/${file}`, 8 * offset + 100);
-    expect([world.read(1), world.read(2)]).to.deep.equal(['ROT', chunk(2).data]);
-    world.write(1);
-    world.time.settle();
-    expect(world.read(1)).to.deep.equal(chunk(1).data);
+    const fixture = new ChunkStoreFixture();
+    for (const i of [1, 2]) fixture.write(i);
+    fixture.time.settle();
+    const { file = '', offset = 0 } = fixture.store.locate(createChunk(1).name) ?? {};
+    fixture.disk.flip(`${DIRECTORY}/${file}`, 8 * offset + 100);
+    expect([fixture.read(1), fixture.read(2)]).to.deep.equal(['ROT', createChunk(2).data]);
+    fixture.write(1);
+    fixture.time.settle();
+    expect(fixture.read(1)).to.deep.equal(createChunk(1).data);
   });
 
   it('rejects writes while the disk is full or nearly full, and leaves no partial pack', () => {
-    const world = new StoreWorld();
-    world.write(1);
-    world.time.settle();
-    world.disk.faults.setFreeSpace(200_000_000);
-    const told: string[] = [];
-    for (const i of [2, 3]) world.write(i, 1000, (code) => told.push(code));
-    world.time.settle();
-    expect([told, world.files(), world.read(1)]).to.deep.equal([['ENOSPC', 'ENOSPC'], ['1'], chunk(1).data]);
-    world.disk.faults.fail({ operation: 'write', path: FOLDER, code: 'ENOSPC' });
-    world.disk.faults.setFreeSpace(1e9);
-    world.write(4, 1000, (code) => told.push(code));
-    world.time.settle();
-    expect([told.at(-1), world.files()]).to.deep.equal(['ENOSPC', ['1']]);
-    world.write(2, 1000, (code) => told.push(code));
-    world.time.settle();
-    expect([told.at(-1), world.read(2)]).to.deep.equal(['', chunk(2).data]);
+    const fixture = new ChunkStoreFixture();
+    fixture.write(1);
+    fixture.time.settle();
+    fixture.disk.faults.setFreeSpace(200_000_000);
+    const codes: string[] = [];
+    for (const i of [2, 3]) fixture.write(i, 1000, (code) => codes.push(code));
+    fixture.time.settle();
+    expect([codes, fixture.files(), fixture.read(1)]).to.deep.equal([['ENOSPC', 'ENOSPC'], ['1'], createChunk(1).data]);
+    fixture.disk.faults.fail({ operation: 'write', path: DIRECTORY, code: 'ENOSPC' });
+    fixture.disk.faults.setFreeSpace(1e9);
+    fixture.write(4, 1000, (code) => codes.push(code));
+    fixture.time.settle();
+    expect([codes.at(-1), fixture.files()]).to.deep.equal(['ENOSPC', ['1']]);
+    fixture.write(2, 1000, (code) => codes.push(code));
+    fixture.time.settle();
+    expect([codes.at(-1), fixture.read(2)]).to.deep.equal(['', createChunk(2).data]);
   });
 
   it('compacts a mostly removed pack even if the disk is nearly full', () => {
-    const world = new StoreWorld();
-    for (let i = 0; i < 10; i++) world.write(i);
-    world.time.settle();
-    world.disk.faults.setFreeSpace(200_000_000);
-    for (let i = 1; i < 10; i++) world.store.remove(chunk(i).name);
-    world.store.compact();
-    world.time.settle();
-    expect([world.files(), world.read(0)]).to.deep.equal([['2'], chunk(0).data]);
+    const fixture = new ChunkStoreFixture();
+    for (let i = 0; i < 10; i++) fixture.write(i);
+    fixture.time.settle();
+    fixture.disk.faults.setFreeSpace(200_000_000);
+    for (let i = 1; i < 10; i++) fixture.store.remove(createChunk(i).name);
+    fixture.store.compact();
+    fixture.time.settle();
+    expect([fixture.files(), fixture.read(0)]).to.deep.equal([['2'], createChunk(0).data]);
   });
 
   it('keeps all chunks after disk errors during startup', () => {
     const operations = ['list', 'open', 'read', 'sync'] as const;
     for (const operation of operations)
       for (let skip = 0; skip < 12; skip++) {
-        const world = new StoreWorld();
+        const fixture = new ChunkStoreFixture();
         for (let i = 1; i <= 3; i++) {
-          world.write(i);
-          world.time.settle();
+          fixture.write(i);
+          fixture.time.settle();
         }
-        world.disk.faults.fail({ operation, path: FOLDER, code: 'EMFILE', skip, times: 3 });
-        world.restart();
-        world.time.pass(5000);
-        world.disk.faults.heal();
-        const told: string[] = [];
+        fixture.disk.faults.fail({ operation, path: DIRECTORY, code: 'EMFILE', skip, times: 3 });
+        fixture.restart();
+        fixture.time.pass(5000);
+        fixture.disk.faults.heal();
+        const codes: string[] = [];
         for (let i = 4; i <= 6; i++) {
-          world.write(i, 1000, (code) => told.push(code));
-          world.time.settle();
+          fixture.write(i, 1000, (code) => codes.push(code));
+          fixture.time.settle();
         }
-        world.restart();
-        const missing = [1, 2, 3, 4, 5, 6].filter((i) => !Buffer.isBuffer(world.read(i)));
-        expect([missing, told], `${operation} ${skip}`).to.deep.equal([[], ['', '', '']]);
+        fixture.restart();
+        const missing = [1, 2, 3, 4, 5, 6].filter((i) => !Buffer.isBuffer(fixture.read(i)));
+        expect([missing, codes], `${operation} ${skip}`).to.deep.equal([[], ['', '', '']]);
       }
   });
 
   it('quarantines a pack with a corrupt index, and reports its chunks as missing', () => {
-    const world = new StoreWorld();
+    const fixture = new ChunkStoreFixture();
     for (let i = 1; i <= 5; i++) {
-      world.write(i);
-      world.time.settle();
+      fixture.write(i);
+      fixture.time.settle();
     }
-    world.disk.flip(`${FOLDER}/1`, 100);
-    world.restart();
-    expect([world.read(1), world.read(2)]).to.deep.equal([null, chunk(2).data]);
-    expect(world.files()).to.deep.equal(['1.damaged', '2', '3', '4', '5']);
+    fixture.disk.flip(`${DIRECTORY}/1`, 100);
+    fixture.restart();
+    expect([fixture.read(1), fixture.read(2)]).to.deep.equal([null, createChunk(2).data]);
+    expect(fixture.files()).to.deep.equal(['1.damaged', '2', '3', '4', '5']);
   });
 
   it('changes no file after it is closed, even if a compaction was in progress', () => {
     for (let steps = 0; steps < 60; steps++) {
-      const world = new StoreWorld();
-      for (let i = 0; i < 40; i++) world.write(i);
-      world.time.settle();
-      for (let i = 0; i < 39; i += i === 20 ? 2 : 1) world.store.remove(chunk(i).name);
-      world.store.compact();
-      for (let i = 0; i < steps; i++) world.time.step();
+      const fixture = new ChunkStoreFixture();
+      for (let i = 0; i < 40; i++) fixture.write(i);
+      fixture.time.settle();
+      for (let i = 0; i < 39; i += i === 20 ? 2 : 1) fixture.store.remove(createChunk(i).name);
+      fixture.store.compact();
+      for (let i = 0; i < steps; i++) fixture.time.step();
       let files: string[] | null = null;
-      world.store.close(() => {
-        files = world.files();
+      fixture.store.close(() => {
+        files = fixture.files();
       });
-      world.time.settle();
-      expect([files, world.disk.openFiles]).to.deep.equal([world.files(), 0]);
+      fixture.time.settle();
+      expect([files, fixture.disk.openFiles]).to.deep.equal([fixture.files(), 0]);
     }
   });
 });

@@ -2,51 +2,51 @@
 import { expect } from 'chai';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
 describe('a client cache write to a node that dies', () => {
-  let world: FakeWorld;
+  let env: FakeEnv;
   let fake: FakeCluster;
   let cluster: Cluster;
 
   beforeEach(async () => {
-    world = new FakeWorld(3);
-    fake = new FakeCluster(world);
-    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
-    await world.until(() => cluster.members.every(({ connected }) => connected));
+    env = new FakeEnv(3);
+    fake = new FakeCluster(env);
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
+    await env.until(() => cluster.members.every(({ connected }) => connected));
   });
 
-  afterEach(() => world.result(cluster.close()));
+  afterEach(() => env.result(cluster.close()));
 
-  const writesAt = (id: string) => fake.node(id).received.filter(({ kind }) => kind === 'cache_write').length;
+  const countWritesAt = (id: string) => fake.node(id).received.filter(({ kind }) => kind === 'cache_write').length;
 
   /** A write that n1 has received and not answered, and how long it took until it was settled. */
-  async function unanswered() {
+  async function startUnansweredWrite() {
     for (const node of fake.nodes) node.intercept = (message) => message.kind === 'cache_write';
-    const began_ms = world.scheduler.now();
+    const start_ms = env.scheduler.now();
     const settled = cluster
       .cache()
       .set('k', 1, { timeout_ms: 60_000 })
       .then(
         () => expect.fail('the write succeeded without a response'),
-        (error: ConcordError) => ({ error, ms: world.scheduler.now() - began_ms }),
+        (error: ConcordError) => ({ error, ms: env.scheduler.now() - start_ms }),
       );
-    await world.until(() => writesAt('n1') === 1);
-    return () => world.result(settled);
+    await env.until(() => countWritesAt('n1') === 1);
+    return () => env.result(settled);
   }
 
   it('fails as soon as the node refuses connections, and is never sent to another node', async () => {
-    const settled = await unanswered();
+    const settled = await startUnansweredWrite();
     fake.node('n1').kill();
     const { error, ms } = await settled();
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
     expect(error.message).to.contain('which no longer accepts connections; the call may have taken effect');
     expect(ms).to.be.below(500);
-    expect([writesAt('n2'), writesAt('n3')]).to.deep.equal([0, 0]);
+    expect([countWritesAt('n2'), countWritesAt('n3')]).to.deep.equal([0, 0]);
   });
 
   it('fails as soon as a restarted process responds at the address of the node', async () => {
-    const settled = await unanswered();
+    const settled = await startUnansweredWrite();
     const node = fake.node('n1');
     node.kill();
     node.features = ['life:2'];
@@ -55,32 +55,32 @@ describe('a client cache write to a node that dies', () => {
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
     expect(error.message).to.contain('node n1 restarted before it responded');
     expect(ms).to.be.below(500);
-    expect(writesAt('n1')).to.equal(1);
+    expect(countWritesAt('n1')).to.equal(1);
   });
 
   it('is retried after a reconnect while the same process may still respond', async () => {
-    const settled = await unanswered();
+    const settled = await startUnansweredWrite();
     const node = fake.node('n1');
     node.kill();
     node.listen();
-    await world.until(() => writesAt('n1') === 2);
+    await env.until(() => countWritesAt('n1') === 2);
     node.kill();
     expect((await settled()).error).to.include({ code: 'TIMEOUT', definite: false });
   });
 
   it('goes to another node immediately if its node died before the write was sent', async () => {
     for (const node of fake.nodes) node.intercept = (message) => message.kind === 'cache_write';
-    world.compute();
+    env.blockClient();
     fake.node('n1').kill();
-    await world.pass(100);
-    const began_ms = world.scheduler.now();
+    await env.pass(100);
+    const start_ms = env.scheduler.now();
     void cluster
       .cache()
       .set('k', 1)
       .catch(() => {});
-    world.wake();
-    await world.until(() => writesAt('n2') + writesAt('n3') === 1);
-    expect(world.scheduler.now() - began_ms).to.be.below(10);
-    expect(writesAt('n1')).to.equal(0);
+    env.resumeClient();
+    await env.until(() => countWritesAt('n2') + countWritesAt('n3') === 1);
+    expect(env.scheduler.now() - start_ms).to.be.below(10);
+    expect(countWritesAt('n1')).to.equal(0);
   });
 });

@@ -2,24 +2,28 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
-import { FakeCluster, type Placement } from './fake-cluster.js';
+import { FakeCluster, type FakePlacement } from './fake-cluster.js';
 import type { FakeGroup } from './fake-group.js';
 import type { FakeNode } from './fake-node.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
-const COMMANDS = 150;
+const COMMANDS_PER_CLIENT = 150;
 
 /** Where it happens: all nodes have everything, or only some have a replica of each shard. */
-interface Scene {
+interface ClusterLayout {
   readonly nodes: number;
-  readonly placement: Placement;
+  readonly placement: FakePlacement;
   readonly queues: readonly string[];
 }
 
-const ONE_SHARD: Scene = { nodes: 3, placement: { shards: 1, replicas: 3 }, queues: ['default'] };
-const SHARDS: Scene = { nodes: 5, placement: { shards: 4, replicas: 3 }, queues: ['default', 'a', 'b', 'c', 'd'] };
+const ONE_SHARD: ClusterLayout = { nodes: 3, placement: { shards: 1, replicas: 3 }, queues: ['default'] };
+const SEVERAL_SHARDS: ClusterLayout = {
+  nodes: 5,
+  placement: { shards: 4, replicas: 3 },
+  queues: ['default', 'a', 'b', 'c', 'd'],
+};
 
-interface End {
+interface EnqueueOutcome {
   readonly queue: string;
   readonly value: string;
   readonly id: number | undefined;
@@ -27,115 +31,115 @@ interface End {
 }
 
 /** Does one bad thing, or undoes it. */
-function disturb(world: FakeWorld, fake: FakeCluster): void {
-  const node = fake.nodes[world.pick(fake.nodes.length)] as FakeNode;
-  const shard = `s${world.pick(fake.shards.length)}`;
-  const holders = fake.nodes.filter(({ has }) => has.has(shard));
-  const holder = holders[world.pick(holders.length)] as FakeNode;
-  switch (world.pick(9)) {
+function injectRandomFault(env: FakeEnv, fake: FakeCluster): void {
+  const node = fake.nodes[env.randomBelow(fake.nodes.length)] as FakeNode;
+  const shard = `s${env.randomBelow(fake.shards.length)}`;
+  const holders = fake.nodes.filter(({ replicaGroups }) => replicaGroups.has(shard));
+  const holder = holders[env.randomBelow(holders.length)] as FakeNode;
+  switch (env.randomBelow(9)) {
     case 0:
-      if (!node.has.has(shard)) fake.move(shard, holder.id, node.id);
-      fake.informed = !fake.informed;
+      if (!node.replicaGroups.has(shard)) fake.move(shard, holder.id, node.id);
+      fake.knowsAllLeaders = !fake.knowsAllLeaders;
       break;
     case 1:
-      fake.elect(shard, world.pick(4) === 0 ? '' : holder.id);
+      fake.elect(shard, env.randomBelow(4) === 0 ? '' : holder.id);
       break;
     case 2:
       fake.elect('c', node.id);
       break;
     case 3:
-      node.cut();
+      node.resetConnections();
       break;
     case 4:
-      if (node.stopped) node.go();
+      if (node.stopped) node.resume();
       else node.stop();
       break;
     case 5:
       node.mute = !node.mute;
-      if (!node.mute) node.cut();
+      if (!node.mute) node.resetConnections();
       break;
     case 6:
-      node.intercept = refusing(world, node);
+      node.intercept = createRandomRejecter(env, node);
       break;
     case 7:
       node.intercept = () => false;
       break;
     default:
-      fake.stuck = !fake.stuck;
+      fake.commitsBlocked = !fake.commitsBlocked;
       fake.commit();
   }
 }
 
 /** Refuses every third command with something that a leader may say at any time. */
-function refusing(world: FakeWorld, node: FakeNode): FakeNode['intercept'] {
+function createRandomRejecter(env: FakeEnv, node: FakeNode): FakeNode['intercept'] {
   const codes = ['RETRY', 'OVERLOADED', 'STOPPING', 'DEADLINE', 'NO_SPACE', 'NO_LEADER'] as const;
   return (message, connection) => {
-    if (message.kind !== 'command' || world.pick(3) > 0) return false;
-    node.fail(connection, message.correlation, codes[world.pick(codes.length)] ?? 'RETRY');
+    if (message.kind !== 'command' || env.randomBelow(3) > 0) return false;
+    node.fail(connection, message.correlation, codes[env.randomBelow(codes.length)] ?? 'RETRY');
     return true;
   };
 }
 
 function heal(fake: FakeCluster): void {
-  fake.stuck = false;
+  fake.commitsBlocked = false;
   for (const node of fake.nodes) {
     node.intercept = () => false;
     node.mute = false;
-    if (node.stopped) node.go();
-    node.cut();
+    if (node.stopped) node.resume();
+    node.resetConnections();
   }
   for (const { name } of Object.values(fake.groups))
-    fake.elect(name, fake.nodes.findLast(({ has }) => has.has(name))?.id ?? '');
+    fake.elect(name, fake.nodes.findLast(({ replicaGroups }) => replicaGroups.has(name))?.id ?? '');
 }
 
 /** Enqueues into all queues in turn. */
 async function enqueueAll(
-  world: FakeWorld,
+  env: FakeEnv,
   cluster: Cluster,
   name: string,
   queues: readonly string[],
-  ends: End[],
+  results: EnqueueOutcome[],
 ): Promise<void> {
   const calls: Promise<void>[] = [];
-  for (let i = 0; i < COMMANDS; i++) {
+  for (let i = 0; i < COMMANDS_PER_CLIENT; i++) {
     const value = `${name}-${i}`;
     const queue = queues[i % queues.length] ?? '';
-    const call = cluster.queue(queue).enqueue(value, { timeout_ms: 200 + world.pick(6000) });
+    const call = cluster.queue(queue).enqueue(value, { timeout_ms: 200 + env.randomBelow(6000) });
     calls.push(
       call.then(
-        (id) => void ends.push({ queue, value, id, error: undefined }),
-        (error: ConcordError) => void ends.push({ queue, value, id: undefined, error }),
+        (id) => void results.push({ queue, value, id, error: undefined }),
+        (error: ConcordError) => void results.push({ queue, value, id: undefined, error }),
       ),
     );
-    if (world.pick(3) === 0) await pause(world, world.pick(60));
+    if (env.randomBelow(3) === 0) await sleep(env, env.randomBelow(60));
   }
   await Promise.all(calls);
 }
 
-async function run(seed: number, { nodes, placement, queues }: Scene): Promise<void> {
-  const world = new FakeWorld(seed);
-  const fake = new FakeCluster(world, nodes, undefined, placement);
-  const clusters = await world.result(
-    Promise.all(['a', 'b'].map((clientId) => connect({ nodes: fake.addresses, env: world, clientId }))),
+async function runProducers(seed: number, { nodes, placement, queues }: ClusterLayout): Promise<void> {
+  const env = new FakeEnv(seed);
+  const fake = new FakeCluster(env, nodes, undefined, placement);
+  const clusters = await env.result(
+    Promise.all(['a', 'b'].map((clientId) => connect({ nodes: fake.addresses, env, clientId }))),
   );
-  const ends: End[] = [];
+  const results: EnqueueOutcome[] = [];
   let done = false;
-  const work = Promise.all(clusters.map((cluster) => enqueueAll(world, cluster, cluster.clientId, queues, ends))).then(
+  const work = Promise.all(clusters.map((cluster) => enqueueAll(env, cluster, cluster.clientId, queues, results))).then(
     () => {
       done = true;
     },
   );
   while (!done) {
-    await world.pass(world.pick(300));
-    if (world.scheduler.now() < 30_000) disturb(world, fake);
+    await env.pass(env.randomBelow(300));
+    if (env.scheduler.now() < 30_000) injectRandomFault(env, fake);
     else heal(fake);
   }
   await work;
   heal(fake);
   const enqueued = () => fake.shards.flatMap((shard) => shard.enqueued);
-  expect(ends.length).to.equal(2 * COMMANDS);
+  expect(results.length).to.equal(2 * COMMANDS_PER_CLIENT);
   expect(new Set(enqueued()).size, 'nothing runs twice').to.equal(enqueued().length);
-  for (const { queue, value, id, error } of ends) {
+  for (const { queue, value, id, error } of results) {
     const group = fake.group(clusters[0]?.groupOf(queue) ?? '');
     if (id !== undefined)
       expect(group.queue(queue).enqueued[id - 1], 'the returned ID belongs to this command').to.equal(value);
@@ -144,110 +148,110 @@ async function run(seed: number, { nodes, placement, queues }: Scene): Promise<v
   }
   for (const { clientId } of clusters) for (const shard of fake.shards) checkOrder(shard, clientId);
   // Whatever was given up, the lanes go on.
-  const after = clusters.flatMap((cluster) =>
+  const finalCalls = clusters.flatMap((cluster) =>
     queues.map((name) => cluster.queue(name).enqueue(`${cluster.clientId}-end ${name}`, { timeout_ms: 20_000 })),
   );
-  await world.result(Promise.all(after));
-  await world.pass(10_000);
+  await env.result(Promise.all(finalCalls));
+  await env.pass(10_000);
   const before = enqueued().length;
-  for (const { value, error } of ends) {
+  for (const { value, error } of results) {
     if (error?.definite)
       expect(enqueued(), `${value} ran later despite the definite error ${error.code}`).not.to.include(value);
   }
-  await world.result(Promise.all(clusters.map((cluster) => cluster.close())));
+  await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
   expect(enqueued().length).to.equal(before);
 }
 
 function checkOrder({ enqueued }: FakeGroup, clientId: string): void {
-  const mine = enqueued.map(String).filter((value) => value.startsWith(clientId));
-  const order = mine.map((value) => Number(value.slice(2)));
+  const ownValues = enqueued.map(String).filter((value) => value.startsWith(clientId));
+  const order = ownValues.map((value) => Number(value.slice(2)));
   expect(order, 'commands run in call order').to.deep.equal([...order].sort((a, b) => a - b));
 }
 
 /** Dequeues, most of them waiting, until `stop` is true. Returns the bodies that arrived and how many calls ended in doubt. */
 async function consume(
-  world: FakeWorld,
+  env: FakeEnv,
   cluster: Cluster,
   stop: () => boolean,
-): Promise<{ bodies: unknown[]; doubts: number }> {
+): Promise<{ bodies: unknown[]; indefiniteErrors: number }> {
   const bodies: unknown[] = [];
-  let doubts = 0;
-  const one = async () => {
+  let indefiniteErrors = 0;
+  const consumeLoop = async () => {
     while (!stop()) {
       try {
-        const wait_ms = world.pick(3) * 1000;
-        const message = await cluster.queue().dequeue({ wait_ms, timeout_ms: 300 + world.pick(6000) });
+        const wait_ms = env.randomBelow(3) * 1000;
+        const message = await cluster.queue().dequeue({ wait_ms, timeout_ms: 300 + env.randomBelow(6000) });
         if (message !== undefined) bodies.push(message.body);
-        else await pause(world, 20);
+        else await sleep(env, 20);
       } catch (error) {
-        if (!(error as ConcordError).definite) doubts++;
-        await pause(world, 20);
+        if (!(error as ConcordError).definite) indefiniteErrors++;
+        await sleep(env, 20);
       }
     }
   };
-  await Promise.all([one(), one(), one(), one()]);
-  return { bodies, doubts };
+  await Promise.all([consumeLoop(), consumeLoop(), consumeLoop(), consumeLoop()]);
+  return { bodies, indefiniteErrors };
 }
 
 async function runConsumers(seed: number): Promise<void> {
-  const world = new FakeWorld(seed);
-  const fake = new FakeCluster(world);
-  const clusters = await world.result(
-    Promise.all(['a', 'b', 'c'].map((clientId) => connect({ nodes: fake.addresses, env: world, clientId }))),
+  const env = new FakeEnv(seed);
+  const fake = new FakeCluster(env);
+  const clusters = await env.result(
+    Promise.all(['a', 'b', 'c'].map((clientId) => connect({ nodes: fake.addresses, env, clientId }))),
   );
   const [producer, ...consumers] = clusters as [Cluster, ...Cluster[]];
-  const ends: End[] = [];
+  const results: EnqueueOutcome[] = [];
   let produced = false;
   let stop = false;
   let done = false;
-  const production = enqueueAll(world, producer, 'a', ONE_SHARD.queues, ends).then(() => {
+  const production = enqueueAll(env, producer, 'a', ONE_SHARD.queues, results).then(() => {
     produced = true;
   });
-  const consumption = Promise.all(consumers.map((cluster) => consume(world, cluster, () => stop)));
+  const consumption = Promise.all(consumers.map((cluster) => consume(env, cluster, () => stop)));
   void consumption.then(() => {
     done = true;
   });
-  while (!produced || world.scheduler.now() < 8000) {
-    await world.pass(world.pick(300));
-    if (world.scheduler.now() >= 30_000) heal(fake);
-    else if (world.pick(12) === 0) fake.expire(consumers[world.pick(consumers.length)]?.session.id ?? 0);
-    else disturb(world, fake);
+  while (!produced || env.scheduler.now() < 8000) {
+    await env.pass(env.randomBelow(300));
+    if (env.scheduler.now() >= 30_000) heal(fake);
+    else if (env.randomBelow(12) === 0) fake.expire(consumers[env.randomBelow(consumers.length)]?.session.id ?? 0);
+    else injectRandomFault(env, fake);
   }
   heal(fake);
   await production;
-  await world.pass(5000);
+  await env.pass(5000);
   stop = true;
-  await world.until(() => done);
+  await env.until(() => done);
   const all = await consumption;
-  const bodies = all.flatMap((one) => one.bodies);
-  const doubts = all.reduce((sum, one) => sum + one.doubts, 0);
+  const bodies = all.flatMap((result) => result.bodies);
+  const indefiniteErrors = all.reduce((sum, result) => sum + result.indefiniteErrors, 0);
   const { enqueued, lanes } = fake.groups.s0;
   expect(new Set(bodies).size, 'nothing is delivered twice').to.equal(bodies.length);
   expect(enqueued).to.include.members(bodies);
   const missing = enqueued.length - fake.groups.s0.queue('').messages.length - bodies.length;
-  expect(missing, 'only calls with an indefinite error can lose a message').to.be.within(0, doubts);
-  for (const { value, error } of ends) if (error?.definite) expect(enqueued).not.to.include(value);
-  await world.pass(5000);
-  const kept = [...lanes.values()].reduce((sum, lane) => sum + lane.outcomes.size, 0);
-  expect(kept, 'every outcome is confirmed').to.equal(0);
-  await world.result(Promise.all(clusters.map((cluster) => cluster.close())));
+  expect(missing, 'only calls with an indefinite error can lose a message').to.be.within(0, indefiniteErrors);
+  for (const { value, error } of results) if (error?.definite) expect(enqueued).not.to.include(value);
+  await env.pass(5000);
+  const unconfirmedOutcomes = [...lanes.values()].reduce((sum, lane) => sum + lane.outcomes.size, 0);
+  expect(unconfirmedOutcomes, 'every outcome is confirmed').to.equal(0);
+  await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
 }
 
-function pause(world: FakeWorld, ms: number): Promise<void> {
+function sleep(env: FakeEnv, ms: number): Promise<void> {
   return new Promise((resolve) => {
-    world.scheduler.after(ms, resolve);
+    env.scheduler.after(ms, resolve);
   });
 }
 
 describe('the client under random faults', () => {
   for (let seed = 1; seed <= 12; seed++) {
     it(`runs commands exactly once and in order, and never after a definite error (seed ${seed})`, () =>
-      run(seed, ONE_SHARD));
+      runProducers(seed, ONE_SHARD));
     it(`runs commands exactly once and in order while shards move between nodes (seed ${seed})`, () =>
-      run(seed, SHARDS));
+      runProducers(seed, SEVERAL_SHARDS));
     it(`loses no message to waiting consumers while their sessions expire (seed ${seed})`, () => runConsumers(seed));
   }
   for (const seed of [75, 84])
     it(`does not reuse the sequence number of a command that was resent while its response was arriving (seed ${seed})`, () =>
-      run(seed, SHARDS));
+      runProducers(seed, SEVERAL_SHARDS));
 });

@@ -3,57 +3,57 @@ import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
 describe('client calls with a fence', () => {
-  let world: FakeWorld;
+  let env: FakeEnv;
   let fake: FakeCluster;
   let cluster: Cluster;
 
   beforeEach(async () => {
-    world = new FakeWorld(5);
-    fake = new FakeCluster(world);
-    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
-    await world.until(() => cluster.members.every((member) => member.connected));
+    env = new FakeEnv(5);
+    fake = new FakeCluster(env);
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
+    await env.until(() => cluster.members.every((member) => member.connected));
   });
 
   afterEach(async () => {
-    await world.result(cluster.close());
+    await env.result(cluster.close());
   });
 
-  const failure = (promise: Promise<unknown>) => world.failure<ConcordError>(promise);
+  const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   const queue = () => cluster.queue();
   const readsReceived = () => fake.nodes.flatMap(({ received }) => received).filter(({ kind }) => kind === 'read');
 
   it('sends the fence only with the calls that specify it', async () => {
-    await world.result(queue().enqueue(1, { fence: 'deploy:5' }));
-    await world.result(queue().enqueue(2));
-    await world.result(queue().dequeue({ fence: 'a:b:6' }));
-    await world.result(cluster.command('queue.dequeue', [0], { fence: 'deploy:7' }));
+    await env.result(queue().enqueue(1, { fence: 'deploy:5' }));
+    await env.result(queue().enqueue(2));
+    await env.result(queue().dequeue({ fence: 'a:b:6' }));
+    await env.result(cluster.command('queue.dequeue', [0], { fence: 'deploy:7' }));
     expect(fake.groups.s0.fences).to.deep.equal(['deploy:5', '', 'a:b:6', 'deploy:7']);
   });
 
   it('fails with a definite FENCED error once the shard has seen a newer token', async () => {
-    await world.result(queue().enqueue(1, { fence: 'deploy:9' }));
-    expect(await failure(queue().enqueue(2, { fence: 'deploy:5' }))).to.include({ code: 'FENCED', definite: true });
+    await env.result(queue().enqueue(1, { fence: 'deploy:9' }));
+    expect(await errorOf(queue().enqueue(2, { fence: 'deploy:5' }))).to.include({ code: 'FENCED', definite: true });
     expect(fake.groups.s0.enqueued).to.deep.equal([1]);
   });
 
   it('sends a fenced read through the Raft log as a command, so that the shard records its token', async () => {
-    await world.result(queue().enqueue(1));
-    expect(await world.result(queue().size({ fence: 'deploy:9' }))).to.equal(1);
-    const receipt = await world.result(cluster.read('queue.size', [], { fence: 'deploy:9', node: 'n3' }));
+    await env.result(queue().enqueue(1));
+    expect(await env.result(queue().size({ fence: 'deploy:9' }))).to.equal(1);
+    const receipt = await env.result(cluster.read('queue.size', [], { fence: 'deploy:9', node: 'n3' }));
     expect(receipt).to.include({ value: 1, node: 'n1', group: 's0', index: 3 });
     expect(readsReceived()).to.have.length(0);
-    expect(fake.groups.s0.ran.map(([name]) => name)).to.deep.equal(['queue.enqueue', 'queue.size', 'queue.size']);
-    expect(await failure(queue().size({ fence: 'deploy:5' }))).to.include({ code: 'FENCED' });
-    expect(await world.result(queue().size()), 'without a fence, the call is a plain read').to.equal(1);
+    expect(fake.groups.s0.executed.map(([name]) => name)).to.deep.equal(['queue.enqueue', 'queue.size', 'queue.size']);
+    expect(await errorOf(queue().size({ fence: 'deploy:5' }))).to.include({ code: 'FENCED' });
+    expect(await env.result(queue().size()), 'without a fence, the call is a plain read').to.equal(1);
     expect(readsReceived()).to.have.length(1);
   });
 
   it('keeps fenced reads in order with the surrounding commands', async () => {
     const options = { fence: 'deploy:5' };
-    const sizes = await world.result(
+    const sizes = await env.result(
       Promise.all([
         queue().size(options),
         queue().enqueue('x', options),
@@ -66,48 +66,52 @@ describe('client calls with a fence', () => {
   });
 
   it('keeps the fence when a call is resent after a leader change', async () => {
-    await world.result(queue().enqueue('first'));
+    await env.result(queue().enqueue('first'));
     fake.node('n1').mute = true;
     const calls = Promise.all([queue().enqueue('x', { fence: 'deploy:5' }), queue().size({ fence: 'deploy:5' })]);
-    await world.until(() => fake.groups.s0.ran.length === 3);
-    fake.fate = 'lose';
-    fake.node('n1').cut();
+    await env.until(() => fake.groups.s0.executed.length === 3);
+    fake.inFlightPolicy = 'lose';
+    fake.node('n1').resetConnections();
     fake.elect('s0', 'n2');
     fake.node('n1').mute = false;
-    expect(await world.result(calls)).to.deep.equal([2, 2]);
+    expect(await env.result(calls)).to.deep.equal([2, 2]);
     const sent = fake.nodes.flatMap(({ received }) => received).filter(({ kind }) => kind === 'command');
     expect(sent.length, 'sent again').to.be.above(5);
     expect(fake.groups.s0.fences).to.deep.equal(['', 'deploy:5', 'deploy:5']);
   });
 
   it('keeps the fence on a retry if the first attempt was lost before it ran', async () => {
-    await world.result(queue().enqueue('first'));
-    fake.stuck = true;
-    fake.fate = 'lose';
+    await env.result(queue().enqueue('first'));
+    fake.commitsBlocked = true;
+    fake.inFlightPolicy = 'lose';
     const call = queue().size({ fence: 'deploy:5' });
-    await world.until(() => fake.proposals.length === 1);
+    await env.until(() => fake.proposals.length === 1);
     fake.elect('s0', 'n2');
-    fake.stuck = false;
-    expect(await world.result(call)).to.equal(1);
+    fake.commitsBlocked = false;
+    expect(await env.result(call)).to.equal(1);
     expect(fake.groups.s0.fences).to.deep.equal(['', 'deploy:5']);
   });
 
   it('voids the sequence number of a timed-out call without sending its fence', async () => {
-    await world.result(queue().enqueue('first', { fence: 'deploy:9' }));
-    fake.stuck = true;
-    fake.fate = 'lose';
-    const call = failure(queue().enqueue('late', { fence: 'deploy:9', timeout_ms: 300 }));
+    await env.result(queue().enqueue('first', { fence: 'deploy:9' }));
+    fake.commitsBlocked = true;
+    fake.inFlightPolicy = 'lose';
+    const call = errorOf(queue().enqueue('late', { fence: 'deploy:9', timeout_ms: 300 }));
     expect(await call).to.include({ code: 'TIMEOUT' });
     // What was on its way is lost with its leader: the number is still to be closed.
     fake.elect('s0', 'n2');
-    fake.stuck = false;
-    await world.result(queue().enqueue('next'));
-    expect(fake.groups.s0.ran.map(([name]) => name)).to.deep.equal(['queue.enqueue', 'lane.void', 'queue.enqueue']);
+    fake.commitsBlocked = false;
+    await env.result(queue().enqueue('next'));
+    expect(fake.groups.s0.executed.map(([name]) => name)).to.deep.equal([
+      'queue.enqueue',
+      'lane.void',
+      'queue.enqueue',
+    ]);
     expect(fake.groups.s0.fences).to.deep.equal(['deploy:9', '', '']);
   });
 
   it('rejects a malformed fence with INVALID before sending anything', async () => {
-    await world.result(queue().enqueue('first'));
+    await env.result(queue().enqueue('first'));
     const before = fake.nodes.map(({ received }) => received.length);
     for (const fence of ['', 'deploy', 'deploy:', ':5', 'deploy:x', 'deploy:0']) {
       for (const call of [
@@ -117,20 +121,20 @@ describe('client calls with a fence', () => {
         () => cluster.read('session.list', [], { fence }),
         () => cluster.admin('status', null, { fence }),
       ])
-        expect(await failure(call()), fence).to.include({ code: 'INVALID', definite: true });
+        expect(await errorOf(call()), fence).to.include({ code: 'INVALID', definite: true });
     }
     expect(fake.nodes.map(({ received }) => received.length)).to.deep.equal(before);
   });
 
   it('rejects a fence on an admin request, because no Raft group would check it', async () => {
-    const error = await failure(cluster.admin('status', null, { fence: 'deploy:5' }));
+    const error = await errorOf(cluster.admin('status', null, { fence: 'deploy:5' }));
     expect(error).to.include({ code: 'INVALID', definite: true });
     expect(error.message).to.include('status');
   });
 
   it('rejects a read sent as a command and a command sent as a read, even with a fence', async () => {
     const fenced = { fence: 'deploy:5' };
-    expect(await failure(cluster.command('queue.size', [], fenced))).to.include({ code: 'INVALID' });
-    expect(await failure(cluster.read('queue.dequeue', [0], fenced))).to.include({ code: 'INVALID' });
+    expect(await errorOf(cluster.command('queue.size', [], fenced))).to.include({ code: 'INVALID' });
+    expect(await errorOf(cluster.read('queue.dequeue', [0], fenced))).to.include({ code: 'INVALID' });
   });
 });

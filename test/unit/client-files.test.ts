@@ -21,251 +21,251 @@ import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { pseudoRandomBytes, sha256 } from '../simulation/file-client.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeFiles } from './fake-files.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
-const CHUNK = FILE_SERVICE.limits.chunk_bytes_max.value;
+const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
-const hex = (data: Buffer) => sha256(data).toString('hex');
+const sha256Hex = (data: Buffer) => sha256(data).toString('hex');
 
 /** A stream in pieces of all sizes. */
-async function* pieces(data: Buffer, wait: () => Promise<void> = async () => {}): AsyncGenerator<Buffer> {
-  for (let at = 0, length = 1; at < data.length; at += length, length = (length * 7) % 100_003) {
-    yield data.subarray(at, at + length);
+async function* streamInPieces(data: Buffer, wait: () => Promise<void> = async () => {}): AsyncGenerator<Buffer> {
+  for (let offset = 0, length = 1; offset < data.length; offset += length, length = (length * 7) % 100_003) {
+    yield data.subarray(offset, offset + length);
     await wait();
   }
 }
 
 describe('client file storage', () => {
-  let world: FakeWorld;
+  let env: FakeEnv;
   let fake: FakeCluster;
   let files: FakeFiles;
   let cluster: Cluster;
 
   beforeEach(async () => {
-    world = new FakeWorld(7);
-    fake = new FakeCluster(world);
+    env = new FakeEnv(7);
+    fake = new FakeCluster(env);
     files = new FakeFiles(fake);
-    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
   });
 
-  afterEach(() => world.result(cluster.close()));
+  afterEach(() => env.result(cluster.close()));
 
-  const put = (path: string, source: FileSource, options = {}) =>
-    world.result(cluster.files.put(path, source, options));
-  const read = (path: string, options = {}) => world.result(buffer(cluster.files.get(path, options)));
-  const failure = (promise: Promise<unknown>) => world.failure<ConcordError>(promise);
+  const put = (path: string, source: FileSource, options = {}) => env.result(cluster.files.put(path, source, options));
+  const read = (path: string, options = {}) => env.result(buffer(cluster.files.get(path, options)));
+  const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   /** What a promise comes to that waits for real files: virtual time must not run away from them. */
-  const beside = async <T>(promise: Promise<T>): Promise<T> => {
+  const awaitRealIo = async <T>(promise: Promise<T>): Promise<T> => {
     let isSettled = false;
     const settle = () => {
       isSettled = true;
     };
-    for (promise.then(settle, settle); !isSettled; await sleep(1)) await world.pass(10);
+    for (promise.then(settle, settle); !isSettled; await sleep(1)) await env.pass(10);
     return await promise;
   };
 
-  for (const size of [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 5 * CHUNK + 77])
+  for (const size of [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 5 * CHUNK_BYTES + 77])
     it(`round-trips a file of ${size} bytes`, async () => {
       const data = pseudoRandomBytes(size);
-      const stored = await put('a/b', pieces(data));
+      const stored = await put('a/b', streamInPieces(data));
       expect(stored).to.deep.equal({
-        ...{ path: 'a/b', version: 1, size, sha256: hex(data) },
+        ...{ path: 'a/b', version: 1, size, sha256: sha256Hex(data) },
         ...{ on: ['n1', 'n2', 'n3'], missing: [] },
       });
       expect((await read('a/b')).equals(data)).to.equal(true);
     });
 
   it('keeps at most eight chunks in flight, and reports progress', async () => {
-    const told: FileProgress[] = [];
-    const data = pseudoRandomBytes(12 * CHUNK);
-    await put('long', data, { onProgress: (progress: FileProgress) => told.push(progress) });
-    expect(files.underWay_max).to.equal(8);
-    expect(told.at(-1)?.bytes).to.equal(data.length);
-    expect(new Set(told.map(({ total }) => total))).to.deep.equal(new Set([data.length]));
+    const updates: FileProgress[] = [];
+    const data = pseudoRandomBytes(12 * CHUNK_BYTES);
+    await put('long', data, { onProgress: (progress: FileProgress) => updates.push(progress) });
+    expect(files.writesInFlight_max).to.equal(8);
+    expect(updates.at(-1)?.bytes).to.equal(data.length);
+    expect(new Set(updates.map(({ total }) => total))).to.deep.equal(new Set([data.length]));
   });
 
   it('continues an upload through another node if one fails, and does not resend stored chunks', async () => {
-    const data = pseudoRandomBytes(14 * CHUNK);
+    const data = pseudoRandomBytes(14 * CHUNK_BYTES);
     const stored = cluster.files.put('long', data);
-    await world.until(() => files.written.length > 8);
+    await env.until(() => files.chunkWrites.length > 8);
     fake.node('n1').kill();
     fake.elect('c', 'n2');
-    expect((await world.result(stored)).sha256).to.equal(hex(data));
-    const chunks = files.written.map(([, hash]) => hash);
+    expect((await env.result(stored)).sha256).to.equal(sha256Hex(data));
+    const chunks = files.chunkWrites.map(([, hash]) => hash);
     const lost = chunks.length - new Set(chunks).size;
     // Those that n1 had not passed on.
     expect(lost).to.be.within(1, 8);
     expect((await read('long')).equals(data)).to.equal(true);
-    const before = files.written.length;
+    const before = files.chunkWrites.length;
     await put('copy', data);
     // The index is so short that it is sent without asking.
-    expect(files.written.length - before).to.equal(1);
+    expect(files.chunkWrites.length - before).to.equal(1);
   });
 
   it('continues an upload through another node if a node is paused', async () => {
-    const stored = cluster.files.put('long', pseudoRandomBytes(12 * CHUNK));
-    await world.until(() => files.written.length > 8);
+    const stored = cluster.files.put('long', pseudoRandomBytes(12 * CHUNK_BYTES));
+    await env.until(() => files.chunkWrites.length > 8);
     fake.elect('c', 'n2');
     fake.node('n1').stop();
-    const since = world.scheduler.now();
-    await world.result(stored);
-    expect(world.scheduler.now() - since).to.be.below(15_000);
+    const start_ms = env.scheduler.now();
+    await env.result(stored);
+    expect(env.scheduler.now() - start_ms).to.be.below(15_000);
   });
 
   it('uploads to another node if a node is out of space', async () => {
-    files.refuses.set('n1', 'NO_SPACE');
-    await put('a', pseudoRandomBytes(12 * CHUNK));
-    expect(new Set(files.written.map(([node]) => node))).to.deep.equal(new Set(['n2']));
+    files.rejectWith.set('n1', 'NO_SPACE');
+    await put('a', pseudoRandomBytes(12 * CHUNK_BYTES));
+    expect(new Set(files.chunkWrites.map(([node]) => node))).to.deep.equal(new Set(['n2']));
     // The first chunks were on their way when it refused.
-    expect(files.refused).to.be.at.most(8);
-    for (const { id } of fake.nodes) files.refuses.set(id, 'NO_SPACE');
-    expect(await failure(cluster.files.put('a', pseudoRandomBytes(50_000)))).to.include({
+    expect(files.rejectedCount).to.be.at.most(8);
+    for (const { id } of fake.nodes) files.rejectWith.set(id, 'NO_SPACE');
+    expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(50_000)))).to.include({
       code: 'NO_SPACE',
       definite: true,
     });
   });
 
   it('keeps a chunk until two nodes have it, because a single node can be partitioned and lost', async () => {
-    files.cutOff.add('n1');
+    files.isolatedNodes.add('n1');
     const data = pseudoRandomBytes(50_000);
     await put('a', data);
-    expect([...files.disk('n2').keys()]).to.deep.equal([hex(data)]);
+    expect([...files.disk('n2').keys()]).to.deep.equal([sha256Hex(data)]);
   });
 
   it('waits while too few nodes can store chunks', async () => {
-    for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
+    for (const { id } of fake.nodes) files.rejectWith.set(id, 'TOO_FEW_COPIES');
     const stored = cluster.files.put('a', pseudoRandomBytes(50_000));
-    await world.pass(3000);
-    files.refuses.clear();
-    expect(await world.result(stored)).to.include({ version: 1 });
+    await env.pass(3000);
+    files.rejectWith.clear();
+    expect(await env.result(stored)).to.include({ version: 1 });
   });
 
   it('fails with CONFLICT before sending any data if `ifVersion` is outdated', async () => {
     await put('a', pseudoRandomBytes(10), { ifVersion: 0 });
-    const late = await failure(cluster.files.put('a', pseudoRandomBytes(20), { ifVersion: 0 }));
+    const late = await errorOf(cluster.files.put('a', pseudoRandomBytes(20), { ifVersion: 0 }));
     expect(late).to.include({ code: 'CONFLICT' });
     expect(late.details).to.deep.equal({ version: 1 });
-    expect(files.written).to.have.length(1);
+    expect(files.chunkWrites).to.have.length(1);
     expect(await put('a', pseudoRandomBytes(20), { ifVersion: 1 })).to.include({ version: 2 });
   });
 
   it('replicates the chunks again if their staging has expired', async () => {
-    files.restages = 2;
+    files.restagesLeft = 2;
     expect(await put('a', pseudoRandomBytes(10))).to.include({ version: 1 });
   });
 
   it('cancels an upload immediately, even while its source is idle', async () => {
-    const abort = new AbortController();
+    const aborter = new AbortController();
     const silent = async function* () {
       yield pseudoRandomBytes(10);
       await sleep(60_000, undefined, { ref: false });
     };
-    const stored = cluster.files.put('a', silent(), { signal: abort.signal });
-    await world.pass(100);
-    abort.abort();
-    expect(await failure(stored)).to.include({ code: 'CANCELLED', definite: true });
+    const stored = cluster.files.put('a', silent(), { signal: aborter.signal });
+    await env.pass(100);
+    aborter.abort();
+    expect(await errorOf(stored)).to.include({ code: 'CANCELLED', definite: true });
     expect(files.rows.size).to.equal(0);
   });
 
   it('cancels an upload immediately, even during retry backoff', async () => {
-    for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
+    for (const { id } of fake.nodes) files.rejectWith.set(id, 'TOO_FEW_COPIES');
     for (let ms = 2000; ms < 3000; ms += 200) {
-      const abort = new AbortController();
-      const stored = failure(cluster.files.put('a', pseudoRandomBytes(50_000), { signal: abort.signal }));
-      await world.pass(ms);
-      abort.abort();
-      const since = world.scheduler.now();
+      const aborter = new AbortController();
+      const stored = errorOf(cluster.files.put('a', pseudoRandomBytes(50_000), { signal: aborter.signal }));
+      await env.pass(ms);
+      aborter.abort();
+      const start_ms = env.scheduler.now();
       expect(await stored).to.include({ code: 'CANCELLED', definite: true });
-      expect(world.scheduler.now() - since).to.be.below(10);
+      expect(env.scheduler.now() - start_ms).to.be.below(10);
     }
   });
 
   it('stores nothing if the client is closed during the upload', async () => {
-    const stored = cluster.files.put('a', pseudoRandomBytes(12 * CHUNK));
-    const failed = failure(stored);
-    await world.until(() => files.written.length > 2);
-    await world.result(cluster.close());
+    const stored = cluster.files.put('a', pseudoRandomBytes(12 * CHUNK_BYTES));
+    const failed = errorOf(stored);
+    await env.until(() => files.chunkWrites.length > 2);
+    await env.result(cluster.close());
     expect(await failed).to.include({ code: 'CLOSED', definite: true });
     expect(files.rows.size).to.equal(0);
   });
 
-  for (const what of ['put', 'append', 'get'] as const)
-    it(`fails ${what} with CLOSED when the client closes, even during retry backoff`, async () => {
+  for (const method of ['put', 'append', 'get'] as const)
+    it(`fails ${method} with CLOSED when the client closes, even during retry backoff`, async () => {
       await put('a', pseudoRandomBytes(100));
       for (const disk of files.disks.values()) disk.clear();
-      for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
-      const failed = failure(
-        what === 'get' ? buffer(cluster.files.get('a')) : cluster.files[what]('b', pseudoRandomBytes(50_000)),
+      for (const { id } of fake.nodes) files.rejectWith.set(id, 'TOO_FEW_COPIES');
+      const failed = errorOf(
+        method === 'get' ? buffer(cluster.files.get('a')) : cluster.files[method]('b', pseudoRandomBytes(50_000)),
       );
-      await world.pass(2000);
-      await world.result(cluster.close());
+      await env.pass(2000);
+      await env.result(cluster.close());
       expect(await failed).to.include({ code: 'CLOSED', definite: true });
     });
 
   it('settles an upload regardless of when the client is closed', async () => {
     for (let ms = 0; ms < 20; ms += 0.5) {
-      const client = await world.result(connect({ nodes: fake.addresses, env: world }));
+      const client = await env.result(connect({ nodes: fake.addresses, env }));
       const ended = client.files.put('a', pseudoRandomBytes(20_000, ms)).catch(({ code }) => code);
-      await world.pass(ms);
-      await world.result(client.close());
-      const end = await world.result(ended);
+      await env.pass(ms);
+      await env.result(client.close());
+      const end = await env.result(ended);
       if (typeof end === 'string') expect(end).to.equal('CLOSED');
     }
   });
 
   it('sends nothing if the client closes before the local file has been opened', async () => {
-    await world.result(cluster.files.stat('a'));
+    await env.result(cluster.files.stat('a'));
     const ended = cluster.files.put('a', { file: import.meta.filename }).catch((error) => error);
-    await world.result(cluster.close());
+    await env.result(cluster.close());
     // The file is a real one: no time of the fake world passes until it is found.
     expect(await ended).to.include({ code: 'CLOSED' });
-    expect(files.written).to.have.length(0);
+    expect(files.chunkWrites).to.have.length(0);
   });
 
   it('waits for the writer of a named pipe without blocking other uploads', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-pipes-'));
-    const abort = new AbortController();
+    const directory = mkdtempSync(join(tmpdir(), 'concord-pipes-'));
+    const aborter = new AbortController();
     try {
       // More than Node has threads for files.
-      const pipes = Array.from({ length: 6 }, (_, i) => join(folder, `${i}`));
+      const pipes = Array.from({ length: 6 }, (_, i) => join(directory, `${i}`));
       execFileSync('mkfifo', pipes);
       const [written = '', ...silent] = pipes;
-      const { signal } = abort;
-      const given = silent.map((file) => cluster.files.put('silent', { file }, { signal }).catch((error) => error));
+      const { signal } = aborter;
+      const input = silent.map((file) => cluster.files.put('silent', { file }, { signal }).catch((error) => error));
       const stored = cluster.files.put('piped', { file: written });
       const data = pseudoRandomBytes(200_000);
-      await beside(writeFile(written, data));
-      expect(await beside(stored)).to.include({ size: data.length, sha256: hex(data) });
-      abort.abort();
-      for (const error of await beside(Promise.all(given)))
+      await awaitRealIo(writeFile(written, data));
+      expect(await awaitRealIo(stored)).to.include({ size: data.length, sha256: sha256Hex(data) });
+      aborter.abort();
+      for (const error of await awaitRealIo(Promise.all(input)))
         expect(error).to.include({ code: 'CANCELLED', definite: true });
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
   });
 
   it('stores the correct data from a source that reuses one buffer', async () => {
-    const data = pseudoRandomBytes(2 * CHUNK + 100);
-    const reading = async function* () {
+    const data = pseudoRandomBytes(2 * CHUNK_BYTES + 100);
+    const reusingSource = async function* () {
       const buffer = Buffer.alloc(10_000);
-      for (let at = 0; at < data.length; at += buffer.length) yield buffer.subarray(0, data.copy(buffer, 0, at));
+      for (let offset = 0; offset < data.length; offset += buffer.length)
+        yield buffer.subarray(0, data.copy(buffer, 0, offset));
       buffer.fill(0);
     };
-    expect(await put('a', reading())).to.include({ sha256: hex(data) });
-    await world.result(cluster.files.append('a', reading()));
+    expect(await put('a', reusingSource())).to.include({ sha256: sha256Hex(data) });
+    await env.result(cluster.files.append('a', reusingSource()));
     expect((await read('a')).equals(Buffer.concat([data, data]))).to.equal(true);
   });
 
   it('returns the content type and metadata from both `stat` and `get`, and rejects invalid values', async () => {
-    const said = { contentType: 'image/png', metadata: { owner: 'ada', for: 'the page' } };
-    await put('a', pseudoRandomBytes(10), said);
-    expect(await world.result(cluster.files.stat('a'))).to.deep.include(said);
+    const attributes = { contentType: 'image/png', metadata: { owner: 'ada', for: 'the page' } };
+    await put('a', pseudoRandomBytes(10), attributes);
+    expect(await env.result(cluster.files.stat('a'))).to.deep.include(attributes);
     const stream = cluster.files.get('a');
-    await world.result(buffer(stream));
-    expect(await stream.file).to.deep.include(said);
+    await env.result(buffer(stream));
+    expect(await stream.file).to.deep.include(attributes);
     await put('b', pseudoRandomBytes(10));
-    expect(await world.result(cluster.files.stat('b'))).to.deep.include({ contentType: '', metadata: {} });
-    for (const [wrong, code] of [
+    expect(await env.result(cluster.files.stat('b'))).to.deep.include({ contentType: '', metadata: {} });
+    for (const [invalid, code] of [
       [{ contentType: 7 }, 'INVALID'],
       [{ metadata: 7 }, 'INVALID'],
       [{ metadata: { size: 7 } }, 'INVALID'],
@@ -273,36 +273,36 @@ describe('client file storage', () => {
       [{ metadata: { text: 'x'.repeat(1001) } }, 'TOO_BIG'],
       [{ contentType: 'x'.repeat(256) }, 'TOO_BIG'],
     ] as const)
-      expect(await failure(cluster.files.put('a', pseudoRandomBytes(1), wrong as never))).to.include({ code });
+      expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(1), invalid as never))).to.include({ code });
   });
 
-  for (const [given, expected] of [
+  for (const [input, expected] of [
     [{ metadata: { b: '2' } }, { contentType: 'text/plain', metadata: { b: '2' } }],
     [{ contentType: 'image/png' }, { contentType: 'image/png', metadata: { a: '1' } }],
     [{ metadata: {} }, { contentType: 'text/plain', metadata: {} }],
     [{ contentType: '' }, { contentType: '', metadata: { a: '1' } }],
   ] as const)
-    it(`keeps the omitted content type or metadata if a put with \`ifVersion\` sets only ${JSON.stringify(given)}`, async () => {
+    it(`keeps the omitted content type or metadata if a put with \`ifVersion\` sets only ${JSON.stringify(input)}`, async () => {
       const { version } = await put('a', pseudoRandomBytes(10), { contentType: 'text/plain', metadata: { a: '1' } });
-      await put('a', pseudoRandomBytes(10), { ...given, ifVersion: version });
-      expect(await world.result(cluster.files.stat('a'))).to.deep.include(expected);
+      await put('a', pseudoRandomBytes(10), { ...input, ifVersion: version });
+      expect(await env.result(cluster.files.stat('a'))).to.deep.include(expected);
     });
 
   it('resets the omitted content type or metadata if a put has no `ifVersion`', async () => {
     await put('a', pseudoRandomBytes(10), { contentType: 'text/plain' });
     await put('a', pseudoRandomBytes(10), { metadata: { a: '1' } });
-    expect(await world.result(cluster.files.stat('a'))).to.deep.include({ contentType: '', metadata: { a: '1' } });
+    expect(await env.result(cluster.files.stat('a'))).to.deep.include({ contentType: '', metadata: { a: '1' } });
   });
 
   it('stores a buffer as it was at the time of the call, even if it is mutated later', async () => {
-    const bytes = pseudoRandomBytes(2 * CHUNK + 100);
-    const sha256 = hex(bytes);
+    const bytes = pseudoRandomBytes(2 * CHUNK_BYTES + 100);
+    const sha256 = sha256Hex(bytes);
     const line = Buffer.from('a line');
     const stored = [cluster.files.put('a', bytes), cluster.files.append('log', line)] as const;
     bytes.fill(0);
     line.fill(0);
-    expect((await world.result(stored[0])).sha256).to.equal(sha256);
-    await world.result(stored[1]);
+    expect((await env.result(stored[0])).sha256).to.equal(sha256);
+    await env.result(stored[1]);
     expect(String(await read('log'))).to.equal('a line');
   });
 
@@ -310,25 +310,27 @@ describe('client file storage', () => {
     let file: string;
     beforeEach(() => {
       file = join(mkdtempSync(join(tmpdir(), 'concord-changing-')), 'dump');
-      writeFileSync(file, Buffer.alloc(40 * CHUNK, 'a'));
+      writeFileSync(file, Buffer.alloc(40 * CHUNK_BYTES, 'a'));
     });
     afterEach(() => rmSync(dirname(file), { recursive: true }));
 
     const changes: Readonly<Record<string, () => void>> = {
-      shrinks: () => truncateSync(file, 30 * CHUNK),
+      shrinks: () => truncateSync(file, 30 * CHUNK_BYTES),
       grows: () => appendFileSync(file, 'more'),
-      'is rewritten': () => writeFileSync(file, Buffer.alloc(40 * CHUNK, 'b')),
+      'is rewritten': () => writeFileSync(file, Buffer.alloc(40 * CHUNK_BYTES, 'b')),
     };
     for (const [name, change] of Object.entries(changes))
-      for (const word of ['put', 'append'] as const)
-        it(`stores nothing in ${word} if the file ${name}`, async () => {
+      for (const method of ['put', 'append'] as const)
+        it(`stores nothing in ${method} if the file ${name}`, async () => {
           await put('a', Buffer.from('good'));
           let isChanged = false;
           const onProgress = () => {
             if (!isChanged) change();
             isChanged = true;
           };
-          const error = await beside(cluster.files[word]('a', { file }, { onProgress }).catch((reason) => reason));
+          const error = await awaitRealIo(
+            cluster.files[method]('a', { file }, { onProgress }).catch((reason) => reason),
+          );
           expect(error).to.include({ code: 'LOCAL_FILE', definite: true });
           expect(error.message).to.include('changed during the upload');
           expect(String(await read('a'))).to.equal('good');
@@ -337,10 +339,10 @@ describe('client file storage', () => {
 
   it('fails with the error of its source stream', async () => {
     const broken = async function* () {
-      yield pseudoRandomBytes(CHUNK + 1);
+      yield pseudoRandomBytes(CHUNK_BYTES + 1);
       throw new Error('the tape is torn');
     };
-    expect((await failure(cluster.files.put('a', broken()))).message).to.equal('the tape is torn');
+    expect((await errorOf(cluster.files.put('a', broken()))).message).to.equal('the tape is torn');
     expect(files.rows.size).to.equal(0);
   });
 
@@ -350,98 +352,102 @@ describe('client file storage', () => {
     stream.destroy(new Error('the tape is torn'));
     // The cluster has not answered yet.
     await sleep(1);
-    expect((await failure(stored)).message).to.equal('the tape is torn');
+    expect((await errorOf(stored)).message).to.equal('the tape is torn');
   });
 
   describe('append on nodes that support server-side appends', () => {
     beforeEach(async () => {
-      files.append();
-      await world.result(cluster.close());
-      cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
+      files.enableAppends();
+      await env.result(cluster.close());
+      cluster = await env.result(connect({ nodes: fake.addresses, env }));
     });
 
     const append = (text: string, options = {}) => cluster.files.append('log', Buffer.from(text), options);
 
     it('sends only the new bytes', async () => {
       await put('log', pseudoRandomBytes(100_000));
-      const sent = files.written.length;
-      const told: FileProgress[] = [];
-      const stored = await world.result(append('line', { onProgress: (one: FileProgress) => told.push(one) }));
+      const sent = files.chunkWrites.length;
+      const updates: FileProgress[] = [];
+      const stored = await env.result(append('line', { onProgress: (item: FileProgress) => updates.push(item) }));
       const all = Buffer.concat([pseudoRandomBytes(100_000), Buffer.from('line')]);
-      expect(stored).to.include({ version: 2, size: 100_004, sha256: hex(all) });
-      expect([files.written.length - sent, files.appended]).to.deep.equal([0, ['line']]);
-      expect(told).to.deep.equal([{ bytes: 4, total: 4 }]);
+      expect(stored).to.include({ version: 2, size: 100_004, sha256: sha256Hex(all) });
+      expect([files.chunkWrites.length - sent, files.appended]).to.deep.equal([0, ['line']]);
+      expect(updates).to.deep.equal([{ bytes: 4, total: 4 }]);
     });
 
     it('applies concurrent appends in call order', async () => {
       const lines = Array.from({ length: 30 }, (_, i) => `${i}\n`);
-      await world.result(Promise.all(lines.map((line) => append(line))));
+      await env.result(Promise.all(lines.map((line) => append(line))));
       expect(String(await read('log'))).to.equal(lines.join(''));
       // None had to be sent again.
       expect(files.appended).to.deep.equal(lines);
     });
 
     it('keeps the data that another client appended concurrently', async () => {
-      const other = await world.result(connect({ nodes: fake.addresses, env: world }));
+      const other = await env.result(connect({ nodes: fake.addresses, env }));
       const both = [append('a'), other.files.append('log', Buffer.from('b'))];
-      await world.result(Promise.all(both));
-      await world.result(other.close());
+      await env.result(Promise.all(both));
+      await env.result(other.close());
       expect([...String(await read('log'))].sort()).to.deep.equal(['a', 'b']);
     });
 
     it('cancels a queued append immediately', async () => {
-      const abort = new AbortController();
+      const aborter = new AbortController();
       const first = append('1');
-      const second = failure(append('2', { signal: abort.signal }));
+      const second = errorOf(append('2', { signal: aborter.signal }));
       const third = append('3');
-      abort.abort();
+      aborter.abort();
       expect(await second).to.include({ code: 'CANCELLED', definite: true });
-      await world.result(Promise.all([first, third]));
+      await env.result(Promise.all([first, third]));
       expect(String(await read('log'))).to.equal('13');
     });
 
     it('returns the hash of the whole file after an append to a file of several chunks', async () => {
-      const data = pseudoRandomBytes(CHUNK + 10);
+      const data = pseudoRandomBytes(CHUNK_BYTES + 10);
       await put('log', data);
-      const stored = await world.result(append('line'));
-      expect(stored.sha256).to.equal(hex(Buffer.concat([data, Buffer.from('line')])));
+      const stored = await env.result(append('line'));
+      expect(stored.sha256).to.equal(sha256Hex(Buffer.concat([data, Buffer.from('line')])));
     });
   });
 
   describe('append on nodes without server-side appends', () => {
     it('sends only the new bytes, the last chunk and the index', async () => {
-      const whole = pseudoRandomBytes(3 * CHUNK + 100);
-      const parts = [whole.subarray(0, 10), whole.subarray(10, 2 * CHUNK + 5), whole.subarray(2 * CHUNK + 5)];
+      const whole = pseudoRandomBytes(3 * CHUNK_BYTES + 100);
+      const parts = [
+        whole.subarray(0, 10),
+        whole.subarray(10, 2 * CHUNK_BYTES + 5),
+        whole.subarray(2 * CHUNK_BYTES + 5),
+      ];
       for (const part of parts) {
-        const told: FileProgress[] = [];
-        await world.result(cluster.files.append('log', part, { onProgress: (progress) => told.push(progress) }));
-        expect(told.at(-1), 'progress counts only the new bytes').to.deep.equal({
+        const updates: FileProgress[] = [];
+        await env.result(cluster.files.append('log', part, { onProgress: (progress) => updates.push(progress) }));
+        expect(updates.at(-1), 'progress counts only the new bytes').to.deep.equal({
           bytes: part.length,
           total: part.length,
         });
       }
       expect((await read('log')).equals(whole)).to.equal(true);
-      const before = files.written.length;
-      const stored = await world.result(cluster.files.append('log', pseudoRandomBytes(10, 9)));
+      const before = files.chunkWrites.length;
+      const stored = await env.result(cluster.files.append('log', pseudoRandomBytes(10, 9)));
       expect(stored).to.include({
-        sha256: hex(Buffer.concat([whole, pseudoRandomBytes(10, 9)])),
+        sha256: sha256Hex(Buffer.concat([whole, pseudoRandomBytes(10, 9)])),
         size: whole.length + 10,
       });
       // The last chunk, and the index.
-      expect(files.written.length - before).to.equal(2);
+      expect(files.chunkWrites.length - before).to.equal(2);
     });
 
     it('appends to a file that was stored with a single put', async () => {
-      const data = pseudoRandomBytes(2 * CHUNK);
+      const data = pseudoRandomBytes(2 * CHUNK_BYTES);
       await put('a', data);
-      const stored = await world.result(cluster.files.append('a', pseudoRandomBytes(5, 3)));
-      expect(stored.sha256).to.equal(hex(Buffer.concat([data, pseudoRandomBytes(5, 3)])));
+      const stored = await env.result(cluster.files.append('a', pseudoRandomBytes(5, 3)));
+      expect(stored.sha256).to.equal(sha256Hex(Buffer.concat([data, pseudoRandomBytes(5, 3)])));
     });
 
     it('keeps all data from concurrent appends', async () => {
       const lines = Array.from({ length: 12 }, (_, i) => `line ${i}\n`);
-      const slow = (line: string) => pieces(Buffer.from(line), () => Promise.resolve());
-      await world.result(Promise.all(lines.map((line) => cluster.files.append('log', slow(line)))));
+      const slow = (line: string) => streamInPieces(Buffer.from(line), () => Promise.resolve());
+      await env.result(Promise.all(lines.map((line) => cluster.files.append('log', slow(line)))));
       const text = (await read('log')).toString();
       expect(text.split('\n').sort()).to.deep.equal(['', ...lines.map((line) => line.trim())].sort());
     });
@@ -449,87 +455,87 @@ describe('client file storage', () => {
 
   describe('get', () => {
     it('keeps reading the same version while the file is overwritten', async () => {
-      const old = pseudoRandomBytes(8 * CHUNK);
+      const old = pseudoRandomBytes(8 * CHUNK_BYTES);
       await put('a', old);
       const stream = cluster.files.get('a');
-      expect(await world.result(stream.file)).to.include({ version: 1, size: old.length });
+      expect(await env.result(stream.file)).to.include({ version: 1, size: old.length });
       await put('a', pseudoRandomBytes(3));
-      expect((await world.result(buffer(stream))).equals(old)).to.equal(true);
+      expect((await env.result(buffer(stream))).equals(old)).to.equal(true);
       expect(stream.node).to.equal('n1');
       expect((await read('a', { version: 1 })).equals(old)).to.equal(true);
       expect(await read('a')).to.have.length(3);
     });
 
     it('protects unread chunks from garbage collection for as long as the stream is open', async () => {
-      await put('a', pseudoRandomBytes(12 * CHUNK));
-      const last = sha256(pseudoRandomBytes(12 * CHUNK).subarray(-CHUNK));
+      await put('a', pseudoRandomBytes(12 * CHUNK_BYTES));
+      const last = sha256(pseudoRandomBytes(12 * CHUNK_BYTES).subarray(-CHUNK_BYTES));
       const stream = cluster.files.get('a');
-      await world.result(stream[Symbol.asyncIterator]().next());
-      files.touched.clear();
-      await world.pass(1_300_000);
-      expect(files.touched.has(last.toString('hex'))).to.equal(true);
+      await env.result(stream[Symbol.asyncIterator]().next());
+      files.checkedHashes.clear();
+      await env.pass(1_300_000);
+      expect(files.checkedHashes.has(last.toString('hex'))).to.equal(true);
       stream.destroy();
-      files.touched.clear();
-      await world.pass(1_300_000);
-      expect(files.touched.size).to.equal(0);
+      files.checkedHashes.clear();
+      await env.pass(1_300_000);
+      expect(files.checkedHashes.size).to.equal(0);
     });
 
     it('limits concurrent chunk requests to 32, regardless of the number of downloads', async () => {
-      const data = pseudoRandomBytes(6 * CHUNK);
+      const data = pseudoRandomBytes(6 * CHUNK_BYTES);
       await put('a', data);
       const all = Array.from({ length: 40 }, () => buffer(cluster.files.get('a')));
-      for (const one of await world.result(Promise.all(all))) expect(one.equals(data)).to.equal(true);
-      expect(files.asked_max).to.equal(32);
+      for (const item of await env.result(Promise.all(all))) expect(item.equals(data)).to.equal(true);
+      expect(files.readsInFlight_max).to.equal(32);
     });
 
     it('reads from the node named in the options', async () => {
-      await put('a', pseudoRandomBytes(CHUNK + 1));
+      await put('a', pseudoRandomBytes(CHUNK_BYTES + 1));
       const stream = cluster.files.get('a', { node: 'n3' });
-      await world.result(buffer(stream));
+      await env.result(buffer(stream));
       expect(stream.node).to.equal('n3');
     });
 
     it('fails if the file does not exist or no node has a copy', async () => {
-      expect(await failure(buffer(cluster.files.get('a')))).to.include({ code: 'NO_SUCH_FILE' });
+      expect(await errorOf(buffer(cluster.files.get('a')))).to.include({ code: 'NO_SUCH_FILE' });
       await put('a', pseudoRandomBytes(100));
       for (const disk of files.disks.values()) disk.clear();
-      expect(await failure(buffer(cluster.files.get('a')))).to.include({ code: 'NO_COPY' });
+      expect(await errorOf(buffer(cluster.files.get('a')))).to.include({ code: 'NO_COPY' });
     });
 
     it('continues from another node if one fails', async () => {
-      const data = pseudoRandomBytes(12 * CHUNK);
+      const data = pseudoRandomBytes(12 * CHUNK_BYTES);
       await put('a', data);
       const stream = cluster.files.get('a');
       const all = buffer(stream);
-      await world.until(() => stream.node === 'n1');
+      await env.until(() => stream.node === 'n1');
       fake.node('n1').kill();
-      expect((await world.result(all)).equals(data)).to.equal(true);
+      expect((await env.result(all)).equals(data)).to.equal(true);
       expect(stream.node).not.to.equal('n1');
     });
 
     it('fails within the call timeout if the named node fails', async () => {
-      await put('a', pseudoRandomBytes(12 * CHUNK));
+      await put('a', pseudoRandomBytes(12 * CHUNK_BYTES));
       const stream = cluster.files.get('a', { node: 'n3', timeout_ms: 2000 });
       const all = buffer(stream);
-      await world.until(() => stream.node === 'n3');
+      await env.until(() => stream.node === 'n3');
       fake.node('n3').kill();
-      const lost_ms = world.scheduler.now();
-      expect(await failure(all)).to.include({ code: 'UNREACHABLE' });
-      expect(world.scheduler.now() - lost_ms).to.be.within(1000, 4000);
+      const lost_ms = env.scheduler.now();
+      expect(await errorOf(all)).to.include({ code: 'UNREACHABLE' });
+      expect(env.scheduler.now() - lost_ms).to.be.within(1000, 4000);
     });
   });
 
-  const endings: readonly (readonly [string, string, object])[] = [
+  const failureCases: readonly (readonly [string, string, object])[] = [
     ['BAD_PATH', '../a', {}],
     ['INVALID', 'a', { copies: 'one' }],
     ['CONFLICT', 'a', { ifVersion: 7 }],
     ['CANCELLED', 'a', { signal: AbortSignal.abort() }],
   ];
-  for (const [code, path, options] of endings)
+  for (const [code, path, options] of failureCases)
     it(`closes the source stream if the upload fails with ${code}`, async () => {
       // Neither ever says that it has no more: a connection behind it would stay open, and the program with it.
       const stream = new Readable({ read() {} });
-      expect(await failure(cluster.files.put(path, stream, options))).to.include({ code });
+      expect(await errorOf(cluster.files.put(path, stream, options))).to.include({ code });
       expect(stream.destroyed).to.equal(true);
       let isCancelled = false;
       const web = new ReadableStream<Uint8Array>({
@@ -537,7 +543,7 @@ describe('client file storage', () => {
           isCancelled = true;
         },
       });
-      expect(await failure(cluster.files.put(path, web, options))).to.include({ code });
+      expect(await errorOf(cluster.files.put(path, web, options))).to.include({ code });
       expect(isCancelled).to.equal(true);
     });
 
@@ -549,11 +555,11 @@ describe('client file storage', () => {
         isCancelled = true;
       },
     });
-    const abort = new AbortController();
-    const stored = cluster.files.put('a', web, { signal: abort.signal });
-    await world.pass(100);
-    abort.abort();
-    expect(await failure(stored)).to.include({ code: 'CANCELLED', definite: true });
+    const aborter = new AbortController();
+    const stored = cluster.files.put('a', web, { signal: aborter.signal });
+    await env.pass(100);
+    aborter.abort();
+    expect(await errorOf(stored)).to.include({ code: 'CANCELLED', definite: true });
     expect(isCancelled).to.equal(true);
   });
 
@@ -569,28 +575,28 @@ describe('client file storage', () => {
   });
 
   it('accepts null in place of options', async () => {
-    const none = null as never;
-    await put('a', pseudoRandomBytes(10), none);
-    await world.result(cluster.files.append('a', pseudoRandomBytes(5), none));
-    expect(await read('a', none)).to.have.length(15);
-    expect((await world.result(cluster.files.stat('a', none)))?.size).to.equal(15);
+    const nullOptions = null as never;
+    await put('a', pseudoRandomBytes(10), nullOptions);
+    await env.result(cluster.files.append('a', pseudoRandomBytes(5), nullOptions));
+    expect(await read('a', nullOptions)).to.have.length(15);
+    expect((await env.result(cluster.files.stat('a', nullOptions)))?.size).to.equal(15);
   });
 
   it('rejects invalid arguments with a specific message before sending anything', async () => {
-    const wrong: readonly (readonly [FileSource | string, object, string, string])[] = [
+    const invalid: readonly (readonly [FileSource | string, object, string, string])[] = [
       ['text', {}, 'INVALID', 'Buffer.from(text)'],
       [{ file: '/no/such/file' }, {}, 'LOCAL_FILE', 'cannot read local file'],
       [{ file: '/' }, {}, 'LOCAL_FILE', 'directory'],
       [pseudoRandomBytes(1), { copies: 'one' }, 'INVALID', '"quorum" or "all"'],
       [pseudoRandomBytes(1), { ifVersion: -1 }, 'INVALID', 'non-negative integer'],
     ];
-    for (const [source, options, code, text] of wrong) {
+    for (const [source, options, code, text] of invalid) {
       // Nothing of it takes simulated time.
-      const error = await cluster.files.put('a', source as FileSource, options).catch((one: ConcordError) => one);
+      const error = await cluster.files.put('a', source as FileSource, options).catch((item: ConcordError) => item);
       expect(error).to.include({ code });
       expect((error as ConcordError).message).to.include(text);
     }
-    expect(await failure(cluster.files.put('/etc/passwd', pseudoRandomBytes(1)))).to.include({ code: 'BAD_PATH' });
-    expect(files.written).to.deep.equal([]);
+    expect(await errorOf(cluster.files.put('/etc/passwd', pseudoRandomBytes(1)))).to.include({ code: 'BAD_PATH' });
+    expect(files.chunkWrites).to.deep.equal([]);
   });
 });

@@ -4,32 +4,32 @@ import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import type { Message } from '../../protocol/messages.js';
 import { FakeCluster } from './fake-cluster.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
-const KNOWN = new Set<Message['kind']>(['command', 'read', 'keepalive', 'admin', 'subscribe', 'ping']);
+const FIRST_RELEASE_KINDS = new Set<Message['kind']>(['command', 'read', 'keepalive', 'admin', 'subscribe', 'ping']);
 
 describe('the client with nodes of the first release', () => {
-  let world: FakeWorld;
+  let env: FakeEnv;
   let fake: FakeCluster;
   let cluster: Cluster;
 
   beforeEach(async () => {
-    world = new FakeWorld(48);
-    fake = new FakeCluster(world);
+    env = new FakeEnv(48);
+    fake = new FakeCluster(env);
     for (const node of fake.nodes) {
       node.features = [];
       node.intercept = ({ kind }, connection) => {
-        if (KNOWN.has(kind)) return false;
+        if (FIRST_RELEASE_KINDS.has(kind)) return false;
         connection.refuse('BAD_MESSAGE', `no message ${kind}`);
         return true;
       };
     }
-    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
-    await world.until(() => cluster.members.every(({ connected }) => connected));
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
+    await env.until(() => cluster.members.every(({ connected }) => connected));
   });
 
   afterEach(async () => {
-    await world.result(cluster.close());
+    await env.result(cluster.close());
   });
 
   it('fails cache calls immediately with UNKNOWN_COMMAND, and keeps its connections', async () => {
@@ -39,7 +39,7 @@ describe('the client with nodes of the first release', () => {
       'get at a node': () => cluster.cache().get('city', { node: 'n2' }),
     };
     for (const [name, call] of Object.entries(calls)) {
-      const { code, definite, message } = await world.failure<ConcordError>(call());
+      const { code, definite, message } = await env.failure<ConcordError>(call());
       expect({ code, definite }, name).to.deep.equal({ code: 'UNKNOWN_COMMAND', definite: true });
       expect(message, name).to.match(
         /^node n\d runs an older release that does not support this request; upgrade the node$/,
@@ -55,10 +55,10 @@ describe('the client with nodes of the first release', () => {
         node.fail(connection, message.correlation, 'UNKNOWN_COMMAND');
         return true;
       };
-    await world.result(cluster.queue().enqueue(1));
+    await env.result(cluster.queue().enqueue(1));
     const trace = cluster.trace();
-    await world.result(cluster.queue().enqueue(2, { trace }));
-    const { text, spans } = await world.result(trace.report());
+    await env.result(cluster.queue().enqueue(2, { trace }));
+    const { text, spans } = await env.result(trace.report());
     const { leader } = fake.groups.s0;
     expect(text).to.match(new RegExp(`^[0-9.]+ ms, all of them waiting for ${leader}$`));
     expect(spans.map(({ where, what }) => `${where} ${what}`)).to.deep.equal([`${leader} member`]);

@@ -8,14 +8,14 @@ import { encode } from '../../protocol/codec.js';
 import { type Destination, routeQueue } from '../../protocol/groups.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { CACHE_SERVICE, TAKE_MODE } from '../../protocol/services/cache.js';
-import { answer, Replica } from './replica.js';
+import { responseOf, TestReplica } from './replica.js';
 
 const SHARDS = 3;
 
 describe('client listing of keys by prefix', () => {
-  function store() {
+  function createFixture() {
     const shards = new Map(
-      Array.from({ length: SHARDS }, (_, i) => [`s${i}`, new Replica(createShardMachine(`s${i}`))]),
+      Array.from({ length: SHARDS }, (_, i) => [`s${i}`, new TestReplica(createShardMachine(`s${i}`))]),
     );
     const lanes = new Map<string, number>();
     /** Runs a command in the shard of that key. */
@@ -30,7 +30,7 @@ describe('client listing of keys by prefix', () => {
       lanes.set(group + session, lane);
       return shards.get(group)?.run(session, lane, name, argument, { name: key, confirmed: lane - 1 });
     };
-    const asked: (readonly string[])[] = [];
+    const cacheLookups: (readonly string[])[] = [];
     const connection = {
       checkCall() {},
       links: { shards: SHARDS },
@@ -39,53 +39,53 @@ describe('client listing of keys by prefix', () => {
         _: string,
         argument: ArgumentOf<'line.keys'>,
         __: unknown,
-        take: (r: object) => unknown,
+        onResponse: (r: object) => unknown,
       ) {
-        return take({ value: shards.get(group)?.look('line.keys', argument) });
+        return onResponse({ value: shards.get(group)?.query('line.keys', argument) });
       },
     };
-    const listed = async (prefix: string, options?: KeysOptions, there: readonly string[] = []) => {
+    const listed = async (prefix: string, options?: KeysOptions, cachedKeys: readonly string[] = []) => {
       const has = async (keys: readonly string[]) => {
-        asked.push(keys);
-        return new Set(keys.filter((key) => there.includes(key)));
+        cacheLookups.push(keys);
+        return new Set(keys.filter((key) => cachedKeys.includes(key)));
       };
       const keys: string[] = [];
       for await (const key of listKeys(connection as never, prefix, options, has)) keys.push(key);
       return keys;
     };
     return {
-      asked,
-      listed,
+      cacheLookups,
+      listKeys: listed,
       write: (key: string) => run(1, 'line.write', [encode(1), 0, null], key),
       take: (key: string) => run(2, 'line.take', [TAKE_MODE.X, 0], key),
     };
   }
 
   it('returns matching keys from all shards in sorted order, across pages', async () => {
-    const { write, listed, asked } = store();
+    const { write, listKeys, cacheLookups } = createFixture();
     const keys = Array.from({ length: 4000 }, (_, i) => `img:${String(i).padStart(4, '0')}`);
     for (const key of [...keys, 'doc:1', 'img', 'imh']) write(key);
-    expect(await listed('img:')).to.deep.equal(keys);
-    expect(await listed('img:', { after: 'img:3997' })).to.deep.equal(['img:3998', 'img:3999']);
-    expect(await listed('x')).to.deep.equal([]);
-    expect((await listed('')).length).to.equal(4003);
-    expect(asked).to.deep.equal([]);
+    expect(await listKeys('img:')).to.deep.equal(keys);
+    expect(await listKeys('img:', { after: 'img:3997' })).to.deep.equal(['img:3998', 'img:3999']);
+    expect(await listKeys('x')).to.deep.equal([]);
+    expect((await listKeys('')).length).to.equal(4003);
+    expect(cacheLookups).to.deep.equal([]);
   });
 
   it('excludes an expired key that no log entry has removed yet', () => {
-    const shard = new Replica(createShardMachine('s0'));
+    const shard = new TestReplica(createShardMachine('s0'));
     shard.run(1, 1, 'line.write', [encode(1), 50, null], { name: 'a' });
     shard.machine.applyEntry(encodeTickEntry(), { index: 1000, term: 1, time: 0, version: 4 });
     const listedAt = (time: number) =>
-      answer(shard.machine.read(CACHE_SERVICE.operations['line.keys'].number, encode(['', '', 10]), '', time));
+      responseOf(shard.machine.read(CACHE_SERVICE.operations['line.keys'].number, encode(['', '', 10]), '', time));
     expect([listedAt(49), listedAt(50)]).to.deep.equal([[['a', true]], [['a', false]]]);
   });
 
   it('checks the owning cache for an exclusively held key, because the cache may have a newer value', async () => {
-    const { write, take, listed, asked } = store();
+    const { write, take, listKeys, cacheLookups } = createFixture();
     for (const key of ['a1', 'a2']) write(key);
     for (const key of ['a2', 'a3', 'a4']) take(key);
-    expect(await listed('a', {}, ['a3'])).to.deep.equal(['a1', 'a3']);
-    expect(asked.flat().sort()).to.deep.equal(['a2', 'a3', 'a4']);
+    expect(await listKeys('a', {}, ['a3'])).to.deep.equal(['a1', 'a3']);
+    expect(cacheLookups.flat().sort()).to.deep.equal(['a2', 'a3', 'a4']);
   });
 });

@@ -3,31 +3,31 @@ import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import type { Lock } from '../../protocol/client/index.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
-import { lockClients } from './lock-clients.js';
+import { useLockClients } from './lock-clients.js';
 
 describe('client locks of one owner', () => {
-  const clients = lockClients();
+  const clients = useLockClients();
 
   describe('lock contexts', () => {
     it('re-acquires a lock that it holds, and keeps the lock until the last handle is released', async () => {
-      const { world, service, cluster } = clients();
+      const { env, service, cluster } = clients();
       const context = cluster.lockContext();
-      const [first] = await world.result(context.acquire('k'));
-      const second = await world.result(cluster.lock('k').acquire({ context }));
+      const [first] = await env.result(context.acquire('k'));
+      const second = await env.result(cluster.lock('k').acquire({ context }));
       expect(second.token).to.equal(first?.token);
       expect(context.held).to.deep.equal([first, second]);
-      await world.result(second.release());
+      await env.result(second.release());
       expect(first?.state).to.equal('held');
       expect(service.held('k')).to.equal(1);
-      await world.result(Promise.all(context.held.map((lock) => lock.release())));
+      await env.result(Promise.all(context.held.map((lock) => lock.release())));
       expect(service.held('k')).to.equal(0);
       expect(context.held).to.deep.equal([]);
     });
 
     it('acquires several locks together, each in its own mode, and returns them in request order', async () => {
-      const { world, cluster } = clients();
+      const { env, cluster } = clients();
       const context = cluster.lockContext();
-      const locks = await world.result(context.acquire(['b', ['a', 's'], 'c'], { mode: 'u' }));
+      const locks = await env.result(context.acquire(['b', ['a', 's'], 'c'], { mode: 'u' }));
       expect(locks.map(({ name, mode }) => [name, mode])).to.deep.equal([
         ['b', 'u'],
         ['a', 's'],
@@ -36,24 +36,24 @@ describe('client locks of one owner', () => {
     });
 
     it('excludes other contexts of the same process', async () => {
-      const { world, cluster, failure } = clients();
-      await world.result(cluster.lockContext().acquire('k'));
+      const { env, cluster, failure } = clients();
+      await env.result(cluster.lockContext().acquire('k'));
       expect(await failure(cluster.lockContext().acquire('k', { wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
     });
 
     it('sends its original age with every retry after a deadlock, until it has released all locks', async () => {
-      const { world, service, cluster, failure } = clients();
+      const { env, service, cluster, failure } = clients();
       const context = cluster.lockContext();
-      const [a] = await world.result(context.acquire('a'));
-      service.refuses = { code: 'DEADLOCK', details: { reason: 'cycle', birth: 17, cycle: [] } };
+      const [a] = await env.result(context.acquire('a'));
+      service.rejectNextWith = { code: 'DEADLOCK', details: { reason: 'cycle', birth: 17, cycle: [] } };
       expect(await failure(context.acquire('b'))).to.include({ code: 'DEADLOCK' });
-      if (a !== undefined) await world.result(a.release());
-      service.refuses = { code: 'LOCK_TIMEOUT', details: {} };
+      if (a !== undefined) await env.result(a.release());
+      service.rejectNextWith = { code: 'LOCK_TIMEOUT', details: {} };
       await failure(context.acquire('a'));
-      const [again] = await world.result(context.acquire('a'));
-      await world.result(cluster.lock('z').acquire());
-      if (again !== undefined) await world.result(again.release());
-      await world.result(context.acquire('a'));
+      const [reacquired] = await env.result(context.acquire('a'));
+      await env.result(cluster.lock('z').acquire());
+      if (reacquired !== undefined) await env.result(reacquired.release());
+      await env.result(context.acquire('a'));
       expect(service.births).to.deep.equal([0, 0, 17, 17, 0, 0]);
     });
   });
@@ -62,48 +62,48 @@ describe('client locks of one owner', () => {
     let lock: Lock;
 
     beforeEach(async () => {
-      const { world, cluster } = clients();
-      lock = await world.result(cluster.lock('k').acquire({ mode: 's' }));
+      const { env, cluster } = clients();
+      lock = await env.result(cluster.lock('k').acquire({ mode: 's' }));
     });
 
     it('changes the mode, and issues a new token when entering or leaving exclusive mode', async () => {
-      const { world } = clients();
+      const { env } = clients();
       const { token } = lock;
-      await world.result(lock.convert('u'));
+      await env.result(lock.convert('u'));
       expect(lock).to.include({ mode: 'u', token });
-      await world.result(lock.convert('x'));
+      await env.result(lock.convert('x'));
       expect(lock.mode).to.equal('x');
       expect(lock.token).to.be.above(token);
-      const exclusive = lock.token;
-      await world.result(lock.convert('s'));
-      expect(lock.token).to.be.above(exclusive);
+      const exclusiveToken = lock.token;
+      await env.result(lock.convert('s'));
+      expect(lock.token).to.be.above(exclusiveToken);
       expect(lock.fence).to.equal(`k:${lock.token}`);
     });
 
     it('reverts a cancelled upgrade that the cluster had already granted', async () => {
-      const { world, fake, service, failure } = clients();
+      const { env, fake, service, failure } = clients();
       fake.node('n1').mute = true;
-      const gone = new AbortController();
-      const call = failure(lock.convert('x', { signal: gone.signal }));
-      await world.until(() => service.mode('k') === LOCK_MODES.x);
-      gone.abort();
+      const controller = new AbortController();
+      const call = failure(lock.convert('x', { signal: controller.signal }));
+      await env.until(() => service.mode('k') === LOCK_MODES.x);
+      controller.abort();
       expect(await call).to.include({ code: 'CANCELLED' });
       fake.node('n1').mute = false;
-      fake.node('n1').cut();
-      await world.until(() => service.mode('k') === LOCK_MODES.s);
-      await world.pass(50);
+      fake.node('n1').resetConnections();
+      await env.until(() => service.mode('k') === LOCK_MODES.s);
+      await env.pass(50);
       expect(lock).to.include({ mode: 's', state: 'held', token: service.rows.get('k')?.token });
     });
 
     it('applies a downgrade immediately, and completes it even after the call times out', async () => {
-      const { world, fake, service, failure } = clients();
-      await world.result(lock.convert('x'));
+      const { env, fake, service, failure } = clients();
+      await env.result(lock.convert('x'));
       fake.node('n1').mute = true;
       expect(await failure(lock.convert('s', { timeout_ms: 300 }))).to.include({ code: 'TIMEOUT' });
       expect(lock.mode).to.equal('s');
       fake.node('n1').mute = false;
-      fake.node('n1').cut();
-      await world.pass(500);
+      fake.node('n1').resetConnections();
+      await env.pass(500);
       expect(lock).to.include({ mode: 's', token: service.rows.get('k')?.token });
     });
 

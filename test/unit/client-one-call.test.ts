@@ -3,37 +3,37 @@ import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
 describe('individual client calls', () => {
-  let world: FakeWorld;
+  let env: FakeEnv;
   let fake: FakeCluster;
   let cluster: Cluster;
 
   beforeEach(async () => {
-    world = new FakeWorld(47);
-    fake = new FakeCluster(world);
-    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
-    await world.until(() => cluster.members.every(({ connected }) => connected));
-    await world.result(cluster.queue().enqueue('first'));
+    env = new FakeEnv(47);
+    fake = new FakeCluster(env);
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
+    await env.until(() => cluster.members.every(({ connected }) => connected));
+    await env.result(cluster.queue().enqueue('first'));
   });
 
   afterEach(async () => {
-    await world.result(cluster.close());
+    await env.result(cluster.close());
   });
 
   it('falls back to the leader without blocking later calls if the named node is unresponsive', async () => {
     fake.node('n3').stop();
-    const before = world.scheduler.now();
+    const before = env.scheduler.now();
     const calls = [cluster.queue().enqueue('named', { node: 'n3' }), cluster.queue().enqueue('behind')];
-    expect(await world.result(Promise.all(calls))).to.deep.equal([2, 3]);
-    expect(world.scheduler.now() - before).to.be.below(300);
+    expect(await env.result(Promise.all(calls))).to.deep.equal([2, 3]);
+    expect(env.scheduler.now() - before).to.be.below(300);
     expect(fake.groups.s0.enqueued).to.deep.equal(['first', 'named', 'behind']);
   });
 
   it('includes the caller in the stack trace of an error that is created asynchronously', async () => {
     for (const node of fake.nodes) node.stop();
-    const program: Record<string, () => Promise<unknown>> = {
+    const callsByName: Record<string, () => Promise<unknown>> = {
       enqueue: () => cluster.queue().enqueue(1, { timeout_ms: 50 }),
       dequeue: () => cluster.queue().dequeue({ timeout_ms: 50 }),
       size: () => cluster.queue().size({ timeout_ms: 50, signal: new AbortController().signal }),
@@ -44,11 +44,11 @@ describe('individual client calls', () => {
       set: () => cluster.cache().set('k', 1, { timeout_ms: 50 }),
       near: () => cluster.nearCache().get('k', { timeout_ms: 50 }),
     };
-    for (const [name, call] of Object.entries(program)) {
+    for (const [name, call] of Object.entries(callsByName)) {
       async function callerOfMine(): Promise<void> {
         await call();
       }
-      const { stack, message } = await world.failure<ConcordError>(callerOfMine());
+      const { stack, message } = await env.failure<ConcordError>(callerOfMine());
       expect(stack, name).to.contain('callerOfMine').and.to.contain(message);
     }
   });

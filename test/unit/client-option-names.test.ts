@@ -5,10 +5,10 @@ import { type Cluster, type ConcordError, connect } from '../../protocol/client/
 import { tryAsync } from '../../protocol/client/session/arguments.js';
 import { CALL_KEYS, OptionNames } from '../../protocol/client/session/option-names.js';
 import { FakeCluster } from './fake-cluster.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
 /** Returns the warnings about options that `run` causes, and keeps them off the terminal. */
-async function warningsOf(run: () => unknown): Promise<string[]> {
+async function captureWarnings(run: () => unknown): Promise<string[]> {
   const warnings: string[] = [];
   const { emitWarning } = process;
   process.emitWarning = (warning) => void warnings.push(String(warning));
@@ -22,7 +22,7 @@ async function warningsOf(run: () => unknown): Promise<string[]> {
 
 describe('option name validation', () => {
   const keys = { delay_ms: true, priority: true, rate: true, ifVersion: true, ...CALL_KEYS } as const;
-  const names = () => new OptionNames('call', keys, { jobId: 'dedup()' });
+  const createOptionNames = () => new OptionNames('call', keys, { jobId: 'dedup()' });
 
   const misspelt = {
     delay: 'delay_ms',
@@ -38,16 +38,16 @@ describe('option name validation', () => {
     abortSignal: 'signal',
     job_id: 'dedup()',
   };
-  for (const [key, meant] of Object.entries(misspelt))
-    it(`rejects the misspelt option ${key} and suggests ${meant}`, () => {
-      expect(() => names().check({ [key]: 1 }))
-        .to.throw(`call has no option "${key}": use ${meant}`)
+  for (const [key, suggestion] of Object.entries(misspelt))
+    it(`rejects the misspelt option ${key} and suggests ${suggestion}`, () => {
+      expect(() => createOptionNames().check({ [key]: 1 }))
+        .to.throw(`call has no option "${key}": use ${suggestion}`)
         .that.includes({ code: 'INVALID', definite: true });
     });
 
   it('warns once about an unrelated key, however often it is passed', async () => {
-    const call = names();
-    const warnings = await warningsOf(() => {
+    const call = createOptionNames();
+    const warnings = await captureWarnings(() => {
       for (let i = 0; i < 3; i++) call.check({ tenant: 7, date: 1, code: 2, priority: 1 });
     });
     expect(warnings).to.have.length(1);
@@ -55,21 +55,23 @@ describe('option name validation', () => {
   });
 
   it('only warns about an option of another call, even if it resembles an option of this call', async () => {
-    const warnings = await warningsOf(() => names().check({ note: 'for locks', signals: false }));
+    const warnings = await captureWarnings(() => createOptionNames().check({ note: 'for locks', signals: false }));
     expect(warnings.join()).to.contain('"note", "signals"');
   });
 
   it('only warns about a misspelt option if the correct option is also set', async () => {
-    expect(await warningsOf(() => names().check({ delay: 5, delay_ms: 5 }))).to.have.length(1);
+    expect(await captureWarnings(() => createOptionNames().check({ delay: 5, delay_ms: 5 }))).to.have.length(1);
   });
 
   it('ignores a key whose value is undefined or null', async () => {
-    expect(await warningsOf(() => names().check({ delay: undefined, tenant: null }))).to.deep.equal([]);
+    expect(await captureWarnings(() => createOptionNames().check({ delay: undefined, tenant: null }))).to.deep.equal(
+      [],
+    );
   });
 
   it('stops warning after 100 different keys, but still rejects misspellings', async () => {
-    const call = names();
-    const warnings = await warningsOf(() => {
+    const call = createOptionNames();
+    const warnings = await captureWarnings(() => {
       for (let i = 0; i < 1000; i++) call.check({ [`field${i}`]: 1 });
     });
     expect(warnings).to.have.length(100);
@@ -78,22 +80,22 @@ describe('option name validation', () => {
 });
 
 describe('unknown options in client calls', () => {
-  let world: FakeWorld;
+  let env: FakeEnv;
   let fake: FakeCluster;
   let cluster: Cluster;
 
   beforeEach(async () => {
-    world = new FakeWorld(48);
-    fake = new FakeCluster(world);
-    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
+    env = new FakeEnv(48);
+    fake = new FakeCluster(env);
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
   });
 
   afterEach(async () => {
-    await world.result(cluster.close());
+    await env.result(cluster.close());
   });
 
   const jobs = () => cluster.queue('jobs');
-  const first = (items: AsyncIterable<unknown>) => items[Symbol.asyncIterator]().next();
+  const firstItem = (items: AsyncIterable<unknown>) => items[Symbol.asyncIterator]().next();
   const bytes = Buffer.from('a');
   type Call = (options: never) => Promise<unknown>;
   const cacheCalls = (kind: 'cache' | 'nearCache'): Record<string, Call> => ({
@@ -106,10 +108,10 @@ describe('unknown options in client calls', () => {
     [`${kind}.getMany`]: (options) => cluster[kind]().getMany(['k'], options),
     [`${kind}.setMany`]: (options) => cluster[kind]().setMany([['k', 1]], options),
     [`${kind}.deleteMany`]: (options) => cluster[kind]().deleteMany(['k'], options),
-    [`${kind}.keys`]: (options) => first(cluster[kind]().keys('k', options)),
+    [`${kind}.keys`]: (options) => firstItem(cluster[kind]().keys('k', options)),
   });
   const calls = {
-    connect: (options) => connect({ nodes: fake.addresses, env: world, ...(options as object) }),
+    connect: (options) => connect({ nodes: fake.addresses, env, ...(options as object) }),
     command: (options) => cluster.command('queue.dequeue', [0], options),
     read: (options) => cluster.read('queue.size', [], options),
     admin: (options) => cluster.admin('status', null, options),
@@ -140,18 +142,18 @@ describe('unknown options in client calls', () => {
     ...cacheCalls('nearCache'),
     'files.put': (options) => cluster.files.put('a', bytes, options),
     'files.append': (options) => cluster.files.append('a', bytes, options),
-    'files.get': (options) => tryAsync(() => first(cluster.files.get('a', options))),
+    'files.get': (options) => tryAsync(() => firstItem(cluster.files.get('a', options))),
     'files.stat': (options) => cluster.files.stat('a', options),
-    'files.list': (options) => first(cluster.files.list('a', options)),
+    'files.list': (options) => firstItem(cluster.files.list('a', options)),
     'files.remove': (options) => cluster.files.remove('a', options),
     'files.move': (options) => cluster.files.move('a', 'b', options),
     'files.versions': (options) => cluster.files.versions('a', options),
     'files.revert': (options) => cluster.files.revert('a', 1, options),
   } satisfies Record<string, Call>;
 
-  async function expectRejection(call: Call, options: object, advice: string, what = ''): Promise<void> {
-    const error = await world.failure<ConcordError>(call(options as never));
-    expect([error.code, error.message.split(': use ')[1]], what).to.deep.equal(['INVALID', advice]);
+  async function expectRejection(call: Call, options: object, advice: string, label = ''): Promise<void> {
+    const error = await env.failure<ConcordError>(call(options as never));
+    expect([error.code, error.message.split(': use ')[1]], label).to.deep.equal(['INVALID', advice]);
   }
 
   it('rejects a misspelt option in every call before it sends anything', async () => {
@@ -163,7 +165,7 @@ describe('unknown options in client calls', () => {
   const set: Call = (options) => cluster.cache().set('k', 1, options);
   const work: Call = (options) => jobs().work(() => {}, options);
   const settings: Call = (change) => jobs().settings(change);
-  const foreign: readonly (readonly [string, Call, object, string])[] = [
+  const foreignOptionCases: readonly (readonly [string, Call, object, string])[] = [
     ['connect', calls.connect, { password: 'x' }, 'secret'],
     ['purge', calls.purge, { status: 'dead' }, 'state'],
     ['purge', calls.purge, { dead: true }, 'state'],
@@ -191,39 +193,39 @@ describe('unknown options in client calls', () => {
     ['set', set, { NX: true }, 'ifVersion: 0'],
     ['acquire', calls.acquire, { ttl: 1000 }, 'hold_ms'],
   ];
-  for (const [name, call, options, advice] of foreign)
+  for (const [name, call, options, advice] of foreignOptionCases)
     it(`rejects ${name}(${JSON.stringify(options)}) and suggests ${advice}`, () =>
       expectRejection(call, options, advice));
 
   it('runs a call that has an unrelated key, with one warning', async () => {
-    const warnings = await warningsOf(async () => {
+    const warnings = await captureWarnings(async () => {
       for (const id of [1, 2])
-        expect(await world.result(cluster.queue().enqueue(1, { tenant: 'a' } as never))).to.equal(id);
+        expect(await env.result(cluster.queue().enqueue(1, { tenant: 'a' } as never))).to.equal(id);
     });
     expect(warnings).to.have.length(1);
   });
 
   it('warns about options passed to a handle that takes none, but not about the index that Array.map passes', async () => {
     const untyped = cluster as unknown as Record<'queue' | 'cache', (...values: unknown[]) => unknown>;
-    const warnings = await warningsOf(() => [untyped.queue('q', 0), untyped.cache({ keyPrefix: 'p:' })]);
+    const warnings = await captureWarnings(() => [untyped.queue('q', 0), untyped.cache({ keyPrefix: 'p:' })]);
     expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);
   });
 
   it('rejects a BullMQ-style call with a job name instead of dropping the job data', async () => {
     const produce = jobs().produce as (...values: unknown[]) => Promise<unknown>;
-    const error = await world.failure<ConcordError>(produce('mail', { priority: 1 }, { delay: 5000 }));
+    const error = await env.failure<ConcordError>(produce('mail', { priority: 1 }, { delay: 5000 }));
     expect(error.message).to.contain('takes (body, options)');
   });
 
   it('rejects file metadata that is not an object of strings', async () => {
     const put = async (metadata: unknown) =>
-      (await world.failure<ConcordError>(cluster.files.put('a', bytes, { metadata } as never))).message;
+      (await env.failure<ConcordError>(cluster.files.put('a', bytes, { metadata } as never))).message;
     expect(await put(new Map([['a', 'b']]))).to.contain('must be an object of strings, got a value of type Map');
     expect(await put({ width: 1 })).to.equal('metadata "width" must be a string, got 1');
   });
 
   it('keeps a lock if its release has a misspelt option', async () => {
-    const lock = await world.result(cluster.lock('l').acquire());
+    const lock = await env.result(cluster.lock('l').acquire());
     await expectRejection((options) => lock.release(options), { timeout: 1 }, 'timeout_ms');
     await expectRejection((options) => lock.convert('s', options), { wait: 1 }, 'wait_ms');
     expect([lock.state, lock.mode]).to.deep.equal(['held', 'x']);

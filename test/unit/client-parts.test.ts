@@ -5,17 +5,17 @@ import { describe, it } from 'mocha';
 import { CallbackTimer, TimerHeap, UNSET_SLOT } from '../../protocol/alarms.js';
 import { Backoff } from '../../protocol/client/links/backoff.js';
 import { LeaderTable } from '../../protocol/client/links/leaders.js';
-import { FakeWorld } from './fake-world.js';
+import { FakeEnv } from './fake-world.js';
 
 /** Counts the timers that are set from now on. */
-function countTimers({ scheduler }: FakeWorld): () => number {
-  let timers = 0;
+function countTimers({ scheduler }: FakeEnv): () => number {
+  let count = 0;
   const { after: setTimer } = scheduler;
   scheduler.after = (delay_ms, task) => {
-    timers++;
+    count++;
     return setTimer(delay_ms, task);
   };
-  return () => timers;
+  return () => count;
 }
 
 describe('the client timer queue', () => {
@@ -23,88 +23,88 @@ describe('the client timer queue', () => {
     const step = fc.record({ alarm: fc.nat(19), delay_ms: fc.nat(500), clear: fc.boolean() });
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
-        const world = new FakeWorld();
-        const alarms = new TimerHeap(world.scheduler);
+        const env = new FakeEnv();
+        const timerQueue = new TimerHeap(env.scheduler);
         const expected = new Map<number, number>();
-        const rung: [number, number][] = [];
-        const reminders = Array.from(
+        const fired: [number, number][] = [];
+        const allTimers = Array.from(
           { length: 20 },
-          (_, i) => new CallbackTimer(() => rung.push([i, reminders[i]?.at_ms ?? 0])),
+          (_, i) => new CallbackTimer(() => fired.push([i, allTimers[i]?.at_ms ?? 0])),
         );
         for (const { alarm, delay_ms, clear } of steps) {
-          const reminder = reminders[alarm] as CallbackTimer;
+          const timer = allTimers[alarm] as CallbackTimer;
           if (clear) {
-            alarms.clear(reminder);
+            timerQueue.clear(timer);
             expected.delete(alarm);
           } else {
-            alarms.set(reminder, delay_ms);
-            expected.set(alarm, reminder.at_ms);
+            timerQueue.set(timer, delay_ms);
+            expected.set(alarm, timer.at_ms);
           }
         }
-        await world.pass(1000);
-        const times = rung.map(([, at_ms]) => at_ms);
+        await env.pass(1000);
+        const times = fired.map(([, at_ms]) => at_ms);
         expect(times).to.deep.equal([...times].sort((a, b) => a - b));
-        expect(new Map(rung)).to.deep.equal(expected);
-        expect(rung).to.have.length(expected.size);
-        expect(reminders.every(({ slot }) => slot === UNSET_SLOT)).to.equal(true);
+        expect(new Map(fired)).to.deep.equal(expected);
+        expect(fired).to.have.length(expected.size);
+        expect(allTimers.every(({ slot }) => slot === UNSET_SLOT)).to.equal(true);
       }),
       { numRuns: 60 },
     );
   });
 
   it('never fires early, and uses one scheduler timer for many timers', async () => {
-    const world = new FakeWorld();
-    const timers = countTimers(world);
-    const alarms = new TimerHeap(world.scheduler);
-    const start = world.scheduler.now();
-    let rung = 0;
+    const env = new FakeEnv();
+    const timers = countTimers(env);
+    const timerQueue = new TimerHeap(env.scheduler);
+    const start = env.scheduler.now();
+    let fired = 0;
     for (let i = 0; i < 1000; i++)
-      alarms.set(
+      timerQueue.set(
         new CallbackTimer(() => {
-          rung++;
-          expect(world.scheduler.now() - start).to.be.at.least(100);
+          fired++;
+          expect(env.scheduler.now() - start).to.be.at.least(100);
         }),
         100 + i / 1000,
       );
     expect(timers()).to.equal(1);
-    await world.pass(200);
-    expect(rung).to.equal(1000);
+    await env.pass(200);
+    expect(fired).to.equal(1000);
   });
 
   it('fires no timer after it is stopped', async () => {
-    const world = new FakeWorld();
-    const alarms = new TimerHeap(world.scheduler);
-    let rung = 0;
-    const reminder = new CallbackTimer(() => rung++);
-    alarms.set(reminder, 10);
-    alarms.stop();
-    alarms.set(reminder, 10);
-    await world.pass(100);
-    expect(rung).to.equal(0);
+    const env = new FakeEnv();
+    const timerQueue = new TimerHeap(env.scheduler);
+    let fired = 0;
+    const timer = new CallbackTimer(() => fired++);
+    timerQueue.set(timer, 10);
+    timerQueue.stop();
+    timerQueue.set(timer, 10);
+    await env.pass(100);
+    expect(fired).to.equal(0);
   });
 
   it('sets only one scheduler timer when several timers reschedule themselves together', async () => {
-    const world = new FakeWorld();
-    const alarms = new TimerHeap(world.scheduler);
+    const env = new FakeEnv();
+    const timerQueue = new TimerHeap(env.scheduler);
     for (const delay_ms of [900, 800, 700]) {
-      const reminder = new CallbackTimer(() => alarms.set(reminder, delay_ms));
-      alarms.set(reminder, 10);
+      const timer = new CallbackTimer(() => timerQueue.set(timer, delay_ms));
+      timerQueue.set(timer, 10);
     }
-    const timers = countTimers(world);
-    await world.pass(100);
+    const timers = countTimers(env);
+    await env.pass(100);
     expect(timers()).to.equal(1);
   });
 
   it('allows a timer to be rescheduled from its own callback', async () => {
-    const world = new FakeWorld();
-    const alarms = new TimerHeap(world.scheduler);
-    let rung = 0;
-    const reminder = new CallbackTimer(() => {
-      if (++rung < 5) alarms.set(reminder, 0);
+    const env = new FakeEnv();
+    const timerQueue = new TimerHeap(env.scheduler);
+    let fired = 0;
+    const timer = new CallbackTimer(() => {
+      if (++fired < 5) timerQueue.set(timer, 0);
     });
-    alarms.set(reminder, 0);
-    await world.pass(100);
-    expect(rung).to.equal(5);
+    timerQueue.set(timer, 0);
+    await env.pass(100);
+    expect(fired).to.equal(5);
   });
 });
 
@@ -155,8 +155,9 @@ describe('client leader tracking', () => {
 
 describe('client retry backoff', () => {
   it('doubles up to the maximum with jitter, and restarts after a reset', () => {
-    const backoff = new Backoff(new FakeWorld(3).random, 50, 2000);
-    for (const span of [50, 100, 200, 400, 800, 1600, 2000, 2000]) expect(backoff.next()).to.be.within(span / 2, span);
+    const backoff = new Backoff(new FakeEnv(3).random, 50, 2000);
+    for (const max_ms of [50, 100, 200, 400, 800, 1600, 2000, 2000])
+      expect(backoff.next()).to.be.within(max_ms / 2, max_ms);
     backoff.reset();
     expect(backoff.next()).to.be.within(25, 50);
   });

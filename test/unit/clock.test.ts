@@ -3,22 +3,22 @@ import { expect } from 'chai';
 import { createMachineClock, createSuspendAwareClock } from '../../protocol/clock.js';
 
 /** A machine that Linux puts to sleep. */
-class Machine {
+class FakeMachine {
   #awake_ms = 5000;
   #slept_ms = 700;
-  #set_ms = 1_750_000_000_000;
+  #wallOffset_ms = 1_750_000_000_000;
   /** How often the slow clock was asked. */
-  asked = 0;
+  uptimeReads = 0;
   readonly now = createSuspendAwareClock({
     monotonic: () => this.#awake_ms,
-    wall: () => Math.floor(this.#set_ms + this.#awake_ms + this.#slept_ms),
+    wall: () => Math.floor(this.#wallOffset_ms + this.#awake_ms + this.#slept_ms),
     uptime: () => {
-      this.asked++;
+      this.uptimeReads++;
       return Math.floor((this.#awake_ms + this.#slept_ms) / 10) * 10;
     },
   });
 
-  work(ms: number): void {
+  runFor(ms: number): void {
     this.#awake_ms += ms;
   }
 
@@ -26,17 +26,17 @@ class Machine {
     this.#slept_ms += ms;
   }
 
-  setTime(by_ms: number): void {
-    this.#set_ms += by_ms;
+  shiftWallClock(by_ms: number): void {
+    this.#wallOffset_ms += by_ms;
   }
 }
 
 describe('the monotonic clock that includes machine sleep', () => {
-  let machine: Machine;
+  let machine: FakeMachine;
   let start: number;
 
   beforeEach(() => {
-    machine = new Machine();
+    machine = new FakeMachine();
     start = machine.now();
   });
 
@@ -44,16 +44,16 @@ describe('the monotonic clock that includes machine sleep', () => {
     let passed = 0;
     for (const slept of [60_000, 200, 8 * 3_600_000]) {
       machine.sleep(slept);
-      machine.work(3.4);
+      machine.runFor(3.4);
       passed += slept + 3.4;
       expect(machine.now() - start).to.be.within(passed - 20, passed);
     }
   });
 
   it('ignores changes of the wall-clock time', () => {
-    for (const by of [3_600_000, -7_200_000]) {
-      machine.setTime(by);
-      machine.work(10);
+    for (const shift_ms of [3_600_000, -7_200_000]) {
+      machine.shiftWallClock(shift_ms);
+      machine.runFor(10);
     }
     expect(machine.now() - start).to.equal(20);
     machine.sleep(5000);
@@ -61,18 +61,18 @@ describe('the monotonic clock that includes machine sleep', () => {
   });
 
   it('reads the slow uptime clock only if the machine may have slept', () => {
-    const before = machine.asked;
+    const before = machine.uptimeReads;
     for (let i = 0; i < 1000; i++) {
-      machine.work(70.3);
+      machine.runFor(70.3);
       machine.now();
     }
-    expect(machine.asked).to.equal(before);
+    expect(machine.uptimeReads).to.equal(before);
   });
 
   it('advances at the rate of the process clock while the machine is awake', () => {
     const now = createMachineClock();
-    const [clock, truth] = [now(), performance.now()];
-    while (performance.now() < truth + 30);
-    expect(now() - clock).to.be.within(30, performance.now() - truth + 1);
+    const [clockStart, referenceStart] = [now(), performance.now()];
+    while (performance.now() < referenceStart + 30);
+    expect(now() - clockStart).to.be.within(30, performance.now() - referenceStart + 1);
   });
 });

@@ -7,7 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { parseConfig, readConfig } from '../../tui/cluster/config.js';
 import { resolveConfigFile, resolveDataDirectory } from '../../tui/cluster/locate.js';
 
-const GOOD = `version: 1
+const VALID_CONFIG = `version: 1
 cluster: test
 data: ../data/test
 nodes:
@@ -16,7 +16,7 @@ nodes:
 `;
 
 /** What the refusal of a text says, without the name of the file. */
-function mistake(text: string): string {
+function parseErrorOf(text: string): string {
   try {
     parseConfig(text, '/c.yaml');
   } catch (error) {
@@ -45,130 +45,156 @@ describe('local cluster configuration', () => {
   });
 
   it('disables HTTP by default, because the HTTP port could belong to another cluster', () => {
-    expect(parseConfig(GOOD, '/c.yaml').http_offset).to.equal(null);
+    expect(parseConfig(VALID_CONFIG, '/c.yaml').http_offset).to.equal(null);
   });
 
   it('keeps the nodes in file order, and resolves the data directory relative to the file', () => {
-    const config = parseConfig(GOOD.replace('n1', 'z1'), '/etc/concord/c.yaml');
+    const config = parseConfig(VALID_CONFIG.replace('n1', 'z1'), '/etc/concord/c.yaml');
     expect(config.nodes.map((node) => node.id)).to.deep.equal(['z1', 'n2']);
     expect(config.data).to.equal('/etc/data/test');
     expect(config.stop_grace_ms).to.equal(5000);
   });
 
   it('reads node settings, and leaves omitted settings to the defaults of the node', () => {
-    const none = { memory_budget: null, log_budget: null, cache_flush_ms: null, cache_lines: null, cache_bytes: null };
-    expect(parseConfig(GOOD, '/c.yaml').settings).to.deep.equal(none);
-    const parsed = parseConfig(`${GOOD}memory_budget: 1048576\ncache_flush_ms: 5000\n`, '/c.yaml');
-    expect(parsed.settings).to.deep.equal({ ...none, memory_budget: 1_048_576, cache_flush_ms: 5000 });
+    const unsetSettings = {
+      memory_budget: null,
+      log_budget: null,
+      cache_flush_ms: null,
+      cache_lines: null,
+      cache_bytes: null,
+    };
+    expect(parseConfig(VALID_CONFIG, '/c.yaml').settings).to.deep.equal(unsetSettings);
+    const parsed = parseConfig(`${VALID_CONFIG}memory_budget: 1048576\ncache_flush_ms: 5000\n`, '/c.yaml');
+    expect(parsed.settings).to.deep.equal({ ...unsetSettings, memory_budget: 1_048_576, cache_flush_ms: 5000 });
   });
 
-  for (const [what, text, told] of [
+  for (const [label, text, expected] of [
     [
       'an unsupported version',
-      GOOD.replace('1', '2'),
+      VALID_CONFIG.replace('1', '2'),
       /^line 1, column 1: version: 2 is not supported; this release reads version 1/,
     ],
     [
       'a missing version',
-      GOOD.replace('version: 1\n', ''),
+      VALID_CONFIG.replace('version: 1\n', ''),
       /^line 1, column 1: version: this required option is missing/,
     ],
     ['an empty file', '', /^line 1, column 1: expected options/],
     ['a top-level list', '- 1\n', /^line 1, column 1: expected options/],
     [
       'a missing option',
-      GOOD.replace('data: ../data/test\n', ''),
+      VALID_CONFIG.replace('data: ../data/test\n', ''),
       /^line 1, column 1: data: this required option is missing/,
     ],
-    ['an unknown option', `${GOOD}colour: red\n`, /^line 7, column 1: colour: unknown option/],
-    ['a duplicate option', `${GOOD}cluster: b\n`, /^line 7, column 1: .*unique/],
-    ['a name with a space', GOOD.replace(': test', ': a b'), /^line 2, column 1: cluster: expected a name/],
-    ['a numeric name', GOOD.replace(': test', ': 5'), /^line 2, column 1: cluster: expected a name/],
-    ['an invalid node name', GOOD.replace('n2', '2n'), /^line 6, column 3: nodes\.2n: expected a name/],
+    ['an unknown option', `${VALID_CONFIG}colour: red\n`, /^line 7, column 1: colour: unknown option/],
+    ['a duplicate option', `${VALID_CONFIG}cluster: b\n`, /^line 7, column 1: .*unique/],
+    ['a name with a space', VALID_CONFIG.replace(': test', ': a b'), /^line 2, column 1: cluster: expected a name/],
+    ['a numeric name', VALID_CONFIG.replace(': test', ': 5'), /^line 2, column 1: cluster: expected a name/],
+    ['an invalid node name', VALID_CONFIG.replace('n2', '2n'), /^line 6, column 3: nodes\.2n: expected a name/],
     [
       'a non-loopback address',
-      GOOD.replace('127.0.0.1', '10.0.0.1'),
+      VALID_CONFIG.replace('127.0.0.1', '10.0.0.1'),
       /^line 5, column 3: nodes\.n1: expected a loopback address/,
     ],
-    ['the wildcard address', GOOD.replace('127.0.0.1', '0.0.0.0'), /^line 5, column 3: nodes\.n1: expected a loopback/],
-    ['a host name', GOOD.replace('127.0.0.1', 'localhost'), /^line 5, column 3: nodes\.n1: expected a loopback/],
-    ['port 0', GOOD.replace('7101', '0'), /^line 5, column 3: nodes\.n1: expected a loopback/],
-    ['port 65536', GOOD.replace('7101', '65536'), /^line 5, column 3: nodes\.n1: expected a loopback/],
-    ['an address without a port', GOOD.replace(':7101', ''), /^line 5, column 3: nodes\.n1: expected a loopback/],
+    [
+      'the wildcard address',
+      VALID_CONFIG.replace('127.0.0.1', '0.0.0.0'),
+      /^line 5, column 3: nodes\.n1: expected a loopback/,
+    ],
+    [
+      'a host name',
+      VALID_CONFIG.replace('127.0.0.1', 'localhost'),
+      /^line 5, column 3: nodes\.n1: expected a loopback/,
+    ],
+    ['port 0', VALID_CONFIG.replace('7101', '0'), /^line 5, column 3: nodes\.n1: expected a loopback/],
+    ['port 65536', VALID_CONFIG.replace('7101', '65536'), /^line 5, column 3: nodes\.n1: expected a loopback/],
+    [
+      'an address without a port',
+      VALID_CONFIG.replace(':7101', ''),
+      /^line 5, column 3: nodes\.n1: expected a loopback/,
+    ],
     [
       'an address octet of 256',
-      GOOD.replace('127.0.0.1', '127.0.0.256'),
+      VALID_CONFIG.replace('127.0.0.1', '127.0.0.256'),
       /^line 5, column 3: nodes\.n1: expected a loopback/,
     ],
     [
       'a duplicate address',
-      `${GOOD}  n3: 127.0.0.1:7101\n`,
+      `${VALID_CONFIG}  n3: 127.0.0.1:7101\n`,
       /^line 7, column 3: nodes\.n3: .* already the address of n1/,
     ],
     [
       'an empty node map',
-      GOOD.replace(/nodes:[\s\S]*/, 'nodes: {}\n'),
+      VALID_CONFIG.replace(/nodes:[\s\S]*/, 'nodes: {}\n'),
       /^line 4, column 1: nodes: expected 1 to 9 nodes, found 0/,
     ],
     [
       'nodes as a list',
-      GOOD.replace(/nodes:[\s\S]*/, 'nodes: [a]\n'),
+      VALID_CONFIG.replace(/nodes:[\s\S]*/, 'nodes: [a]\n'),
       /^line 4, column 1: nodes: expected a line "name: address"/,
     ],
-    ['a grace period of 1 ms', `${GOOD}stop_grace_ms: 1\n`, /^line 7, column 1: stop_grace_ms: expected milliseconds/],
+    [
+      'a grace period of 1 ms',
+      `${VALID_CONFIG}stop_grace_ms: 1\n`,
+      /^line 7, column 1: stop_grace_ms: expected milliseconds/,
+    ],
     [
       'a log budget below the minimum',
-      `${GOOD}log_budget: 1000\n`,
+      `${VALID_CONFIG}log_budget: 1000\n`,
       /^line 7, column 1: log_budget: expected bytes, 67108864/,
     ],
     [
       'a non-numeric flush interval',
-      `${GOOD}cache_flush_ms: soon\n`,
+      `${VALID_CONFIG}cache_flush_ms: soon\n`,
       /^line 7, column 1: cache_flush_ms: expected milliseconds, 10/,
     ],
     [
       'a non-numeric memory budget',
-      `${GOOD}memory_budget: lots\n`,
+      `${VALID_CONFIG}memory_budget: lots\n`,
       /^line 7, column 1: memory_budget: expected bytes, 1048576/,
     ],
     [
       'a non-numeric grace period',
-      `${GOOD}stop_grace_ms: long\n`,
+      `${VALID_CONFIG}stop_grace_ms: long\n`,
       /^line 7, column 1: stop_grace_ms: expected milliseconds/,
     ],
-    ['a version in quotes', GOOD.replace('1', '"1"'), /^line 1, column 1: version: "1" .*without quotes/],
-    ['a no-break space', GOOD.replace(': 1', ':\u00A01'), /^line 1, column 9: found a no-break space/],
+    ['a version in quotes', VALID_CONFIG.replace('1', '"1"'), /^line 1, column 1: version: "1" .*without quotes/],
+    ['a no-break space', VALID_CONFIG.replace(': 1', ':\u00A01'), /^line 1, column 9: found a no-break space/],
     ['invalid YAML', 'version: 1\ncluster: [a\n', /^line 3, column 1: /],
     ['tab indentation', 'version: 1\nnodes:\n\tn1: x\n', /^line 3, column 1: /],
     [
       'a second document',
-      `${GOOD}---\nversion: 1\n`,
+      `${VALID_CONFIG}---\nversion: 1\n`,
       /^line 7, column 1: the file must contain only one YAML document/,
     ],
-    ['an undefined YAML anchor', GOOD.replace(': test', ': *name'), /^line 2, column 10: undefined YAML anchor &name;/],
+    [
+      'an undefined YAML anchor',
+      VALID_CONFIG.replace(': test', ': *name'),
+      /^line 2, column 10: undefined YAML anchor &name;/,
+    ],
     ['too many YAML aliases', `a: &a [1]\nb: [${'*a,'.repeat(200)}]\n`, /^line 1, column 1: /],
   ] as const) {
-    it(`rejects ${what}, and reports the location`, () => {
-      expect(mistake(text)).to.match(told);
+    it(`rejects ${label}, and reports the location`, () => {
+      expect(parseErrorOf(text)).to.match(expected);
     });
   }
 
   it('rejects a file that is too large or cannot be read', () => {
-    expect(mistake(`${GOOD}# ${'x'.repeat(70_000)}`)).to.contain('exceeds the maximum configuration size');
+    expect(parseErrorOf(`${VALID_CONFIG}# ${'x'.repeat(70_000)}`)).to.contain('exceeds the maximum configuration size');
     expect(() => readConfig('/nowhere/c.yaml')).to.throw(ConcordError, 'cannot read /nowhere/c.yaml');
   });
 });
 
 describe('the fast lookup of the data directory in a configuration file', () => {
-  let home: string;
+  let directory: string;
   let file: string;
 
   beforeEach(() => {
-    home = mkdtempSync(join(tmpdir(), 'config-test-'));
-    file = join(home, 'c.yaml');
+    directory = mkdtempSync(join(tmpdir(), 'config-test-'));
+    file = join(directory, 'c.yaml');
   });
 
-  afterEach(() => rmSync(home, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   for (const line of [
     'data: ../data/test',
@@ -184,20 +210,20 @@ describe('the fast lookup of the data directory in a configuration file', () => 
     'data : a/b',
   ]) {
     it(`returns the same directory as the full parser for ${JSON.stringify(line)}`, async () => {
-      writeFileSync(file, GOOD.replace('data: ../data/test', line));
+      writeFileSync(file, VALID_CONFIG.replace('data: ../data/test', line));
       expect(await resolveDataDirectory(file, null)).to.equal(readConfig(file).data);
     });
   }
 
   it('ignores errors in the rest of the file', async () => {
-    writeFileSync(file, `${GOOD}colour: red\n`);
-    expect(await resolveDataDirectory(file, null)).to.equal(join(home, '../data/test'));
+    writeFileSync(file, `${VALID_CONFIG}colour: red\n`);
+    expect(await resolveDataDirectory(file, null)).to.equal(join(directory, '../data/test'));
   });
 
   it('accepts UTF-16, while the parser rejects invalid UTF-8', async () => {
-    const text = GOOD.replace('data/test', 'data/é');
+    const text = VALID_CONFIG.replace('data/test', 'data/é');
     writeFileSync(file, Buffer.from(`\uFEFF${text}`, 'utf16le'));
-    expect(await resolveDataDirectory(file, null)).to.equal(join(home, '../data/é'));
+    expect(await resolveDataDirectory(file, null)).to.equal(join(directory, '../data/é'));
     writeFileSync(file, Buffer.from(text, 'latin1'));
     expect(() => readConfig(file)).to.throw(ConcordError, 'line 3, column 15: invalid UTF-8');
   });
@@ -207,7 +233,7 @@ describe('the fast lookup of the data directory in a configuration file', () => 
   });
 
   it('fails if the `data` option is invalid', async () => {
-    writeFileSync(file, GOOD.replace('data: ../data/test', 'data: 5'));
+    writeFileSync(file, VALID_CONFIG.replace('data: ../data/test', 'data: 5'));
     const outcome = await resolveDataDirectory(file, null).then(
       () => 'a directory',
       (error: ConcordError) => error.message,

@@ -15,45 +15,45 @@ import {
 import { Tables } from '../../node/services/tables.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { mapEntries, mapSteps } from './map-entries.js';
-import { FIRST_MEMBERS, MapGroup, newcomer } from './map-words.js';
-import { Replica } from './replica.js';
-import { restless } from './restless-table.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from './map-words.js';
+import { TestReplica } from './replica.js';
+import { rebuildingTable } from './restless-table.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
 describe('cluster map', () => {
   it('is empty until the cluster is bootstrapped, and ignores a second bootstrap', () => {
-    const c = new MapGroup();
+    const c = new ClusterMapFixture();
     expect([c.map.info, c.map.changedIndex, [...c.map.placements()]]).to.deep.equal([undefined, 0, []]);
-    c.found(32, 3);
+    c.bootstrap(32, 3);
     const { info } = c.map;
     expect(info).to.deep.equal({
       cluster: 'test#1',
       shards: 32,
       copies: 3,
-      initialMembers: FIRST_MEMBERS,
+      initialMembers: INITIAL_MEMBERS,
       changedIndex: c.index,
     });
-    c.found(8, 2, ['n4']);
+    c.bootstrap(8, 2, ['n4']);
     expect(c.map.info).to.deep.equal(info);
-    expect(c.states()).to.deep.equal(['n1 member', 'n2 member', 'n3 member']);
+    expect(c.memberStates()).to.deep.equal(['n1 member', 'n2 member', 'n3 member']);
   });
 
   it('ignores a bootstrap with no members, shards or replicas, or with more than 64 shards', () => {
-    const c = new MapGroup();
-    c.found(0).found(65).found(4, 0).found(4, 3, []);
-    expect([c.map.info, c.states(), [...c.map.placements()]]).to.deep.equal([undefined, [], []]);
-    expect([...c.found(64).map.placements()]).to.have.length(64);
+    const c = new ClusterMapFixture();
+    c.bootstrap(0).bootstrap(65).bootstrap(4, 0).bootstrap(4, 3, []);
+    expect([c.map.info, c.memberStates(), [...c.map.placements()]]).to.deep.equal([undefined, [], []]);
+    expect([...c.bootstrap(64).map.placements()]).to.have.length(64);
   });
 
   it('records the log index of its last change, and keeps that index when restored from stored rows', () => {
-    const c = new MapGroup().found();
+    const c = new ClusterMapFixture().bootstrap();
     const changes = [
       () => c.join('n4'),
       () => c.place(['s0', 1, ['n1', 'n4'], '']),
       () => c.settle('s0', 2),
       () => c.leave('n4'),
       () => c.place(['s0', 2, ['n1'], '']),
-      () => c.gone('n4'),
+      () => c.completeRemoval('n4'),
     ];
     for (const change of changes) {
       change();
@@ -61,30 +61,30 @@ describe('cluster map', () => {
       c.group.wait(1);
       expect(c.map.changedIndex).to.equal(c.index - 1);
     }
-    expect(reborn(c.group.tables).cluster.changedIndex).to.equal(c.map.changedIndex);
+    expect(restoreFrom(c.group.tables).cluster.changedIndex).to.equal(c.map.changedIndex);
   });
 
   it('rejects a read sent as a command, a command sent as a read, and malformed arguments', () => {
-    const c = new MapGroup().found();
-    const client = c.group.session();
-    expect(client.run('member.list', []).now).to.equal('INVALID');
-    expect(client.run('shard.map', []).now).to.equal('INVALID');
-    expect(client.run('member.join', ['n4'] as never).now).to.equal('INVALID');
-    expect(client.run('member.leave', [] as never).now).to.equal('INVALID');
-    expect(c.group.c.look('member.leave', ['n1'])).to.equal('INVALID');
+    const c = new ClusterMapFixture().bootstrap();
+    const client = c.group.openSession();
+    expect(client.run('member.list', []).status).to.equal('INVALID');
+    expect(client.run('shard.map', []).status).to.equal('INVALID');
+    expect(client.run('member.join', ['n4'] as never).status).to.equal('INVALID');
+    expect(client.run('member.leave', [] as never).status).to.equal('INVALID');
+    expect(c.group.c.query('member.leave', ['n1'])).to.equal('INVALID');
     for (const name of ['member.list', 'shard.map'] as const)
-      expect(c.group.c.look(name, [1] as never)).to.equal('INVALID');
+      expect(c.group.c.query(name, [1] as never)).to.equal('INVALID');
   });
 
   it('marks member.join as needing disk space, but not member.leave', () => {
-    const takesSpace = (name: 'member.join' | 'member.leave') => OPERATIONS[name].grows(Buffer.alloc(0));
-    expect([takesSpace('member.join'), takesSpace('member.leave')]).to.deep.equal([true, false]);
+    const needsSpace = (name: 'member.join' | 'member.leave') => OPERATIONS[name].grows(Buffer.alloc(0));
+    expect([needsSpace('member.join'), needsSpace('member.leave')]).to.deep.equal([true, false]);
   });
 
   it('is not stored by shards, whose state machines ignore cluster map entries', () => {
-    const s0 = new Replica(createShardMachine('s0'));
+    const s0 = new TestReplica(createShardMachine('s0'));
     const entries = [
-      encodeBootstrapEntry('test#1', 4, 3, FIRST_MEMBERS.map(newcomer)),
+      encodeBootstrapEntry('test#1', 4, 3, INITIAL_MEMBERS.map(testMember)),
       encodePlaceEntry([]),
       encodeSettledEntry([]),
       encodeRemovalEntry([]),
@@ -98,16 +98,16 @@ describe('cluster map', () => {
       fc.property(mapSteps, (steps) => {
         const { machine, cluster } = createCoordinationMachine();
         const incarnations = new Map<string, string>();
-        let before = looks(cluster);
+        let before = contentsOf(cluster);
         mapEntries(steps).forEach((entry, i) => {
-          const seen = cluster.changedIndex;
+          const changedBefore = cluster.changedIndex;
           machine.applyEntry(entry, { index: i + 1, term: 1, time: 0 });
-          const now = looks(cluster);
-          const same = JSON.stringify(now) === JSON.stringify(before);
+          const now = contentsOf(cluster);
+          const isUnchanged = JSON.stringify(now) === JSON.stringify(before);
           expect(cluster.changedIndex, 'the change index advances only if the map changed').to.equal(
-            same ? seen : i + 1,
+            isUnchanged ? changedBefore : i + 1,
           );
-          const inForce = now.members.map(({ id }) => id);
+          const memberIds = now.members.map(({ id }) => id);
           for (const { id, incarnation } of now.members) {
             expect(incarnations.get(id) ?? incarnation).to.equal(incarnation);
             incarnations.set(id, incarnation);
@@ -115,13 +115,13 @@ describe('cluster map', () => {
           for (const id of incarnations.keys())
             expect(cluster.member(id)?.incarnation, 'no member is forgotten').to.equal(incarnations.get(id));
           for (const { group, replicas, leader, epoch, settled } of now.placements) {
-            expect(inForce).to.include.members([...replicas]);
+            expect(memberIds).to.include.members([...replicas]);
             expect(replicas).to.not.be.empty;
             expect(['', ...replicas]).to.include(leader);
-            const old = before.placements.find((one) => one.group === group);
+            const old = before.placements.find((placement) => placement.group === group);
             if (old === undefined) continue;
-            const wants = JSON.stringify([replicas, leader]) !== JSON.stringify([old.replicas, old.leader]);
-            expect(epoch).to.equal(old.epoch + (wants ? 1 : 0));
+            const hasNewTarget = JSON.stringify([replicas, leader]) !== JSON.stringify([old.replicas, old.leader]);
+            expect(epoch).to.equal(old.epoch + (hasNewTarget ? 1 : 0));
             if (JSON.stringify(replicas) !== JSON.stringify(old.replicas)) expect(settled).to.equal(false);
           }
           if (now.members.length > 0) expect(now.members.map(({ state }) => state)).to.include('member');
@@ -136,19 +136,20 @@ describe('cluster map', () => {
     fc.assert(
       fc.property(mapSteps, fc.nat(120), (steps, restart) => {
         const plain = createCoordinationMachine();
-        const stirred = createCoordinationMachine(new Tables(restless));
+        const perturbed = createCoordinationMachine(new Tables(rebuildingTable));
         const tables = new Tables();
         let restarted = createCoordinationMachine(tables);
         mapEntries(steps).forEach((entry, i) => {
-          if (i === restart) restarted = reborn(tables);
+          if (i === restart) restarted = restoreFrom(tables);
           const at = { index: i + 1, term: 1, time: 0 };
           const applied = plain.machine.applyEntry(entry, at);
-          for (const other of [stirred, restarted]) expect(other.machine.applyEntry(entry, at)).to.deep.equal(applied);
+          for (const other of [perturbed, restarted])
+            expect(other.machine.applyEntry(entry, at)).to.deep.equal(applied);
         });
-        for (const { machine, cluster } of [stirred, restarted]) {
+        for (const { machine, cluster } of [perturbed, restarted]) {
           expect(machine.fingerprint()).to.equal(plain.machine.fingerprint());
           expect(machine.resourceUsage()).to.deep.equal(plain.machine.resourceUsage());
-          expect(looks(cluster)).to.deep.equal(looks(plain.cluster));
+          expect(contentsOf(cluster)).to.deep.equal(contentsOf(plain.cluster));
         }
       }),
       { numRuns: 50 },
@@ -157,13 +158,13 @@ describe('cluster map', () => {
 });
 
 /** A machine that begins with the rows of another. */
-function reborn(tables: Tables): CoordinationMachine {
+function restoreFrom(tables: Tables): CoordinationMachine {
   const coordination = createCoordinationMachine();
-  feedRows(rowsOf(tables), coordination.machine);
+  loadRows(rowsOf(tables), coordination.machine);
   coordination.machine.onRestored(0);
   return coordination;
 }
 
-function looks(cluster: CoordinationMachine['cluster']) {
+function contentsOf(cluster: CoordinationMachine['cluster']) {
   return { members: [...cluster.members()], placements: [...cluster.placements()] };
 }

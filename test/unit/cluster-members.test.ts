@@ -4,27 +4,27 @@ import { encodeRemovalEntry } from '../../node/services/entry.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { FIRST_MEMBERS, MapGroup, newcomer } from './map-words.js';
+import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from './map-words.js';
 
 describe('cluster membership', () => {
-  let c: MapGroup;
+  let c: ClusterMapFixture;
 
   beforeEach(() => {
-    c = new MapGroup().found(4);
+    c = new ClusterMapFixture().bootstrap(4);
   });
 
   /** Has a node leave for good. */
   const remove = (...ids: string[]): void => {
     for (const id of ids) c.leave(id);
-    c.gone(...ids);
+    c.completeRemoval(...ids);
   };
 
   it('returns the cluster ID, shard count and member list to a joining node', () => {
-    expect(c.join('n4').now).to.deep.equal([
+    expect(c.join('n4').status).to.deep.equal([
       'test#1',
       4,
-      FIRST_MEMBERS,
-      ['n1', 'n2', 'n3', 'n4'].map(newcomer),
+      INITIAL_MEMBERS,
+      ['n1', 'n2', 'n3', 'n4'].map(testMember),
       c.index,
     ]);
     expect(c.map.member('n4')).to.deep.equal({
@@ -38,22 +38,22 @@ describe('cluster membership', () => {
   });
 
   it('treats a repeated join or leave as idempotent', () => {
-    const joined = c.join('n4').now as unknown[];
+    const joined = c.join('n4').status as unknown[];
     const { changedIndex } = c.map;
-    expect(c.join('n4').now).to.deep.equal([...joined.slice(0, -1), c.index]);
+    expect(c.join('n4').status).to.deep.equal([...joined.slice(0, -1), c.index]);
     expect(c.map.changedIndex).to.equal(changedIndex);
-    expect([c.leave('n4').now, c.leave('n4').now]).to.deep.equal(['leaving', 'leaving']);
+    expect([c.leave('n4').status, c.leave('n4').status]).to.deep.equal(['leaving', 'leaving']);
     expect(c.map.changedIndex).to.equal(changedIndex + 2);
-    c.gone('n4');
-    expect(c.leave('n4').now).to.equal('removed');
+    c.completeRemoval('n4');
+    expect(c.leave('n4').status).to.equal('removed');
   });
 
   it('rejects a join before the cluster is bootstrapped', () => {
-    c = new MapGroup();
-    expect(c.join('n1').now).to.equal('NOT_FOUNDED');
-    expect(c.leave('n1').now).to.equal('UNKNOWN_NODE');
-    expect(c.states()).to.deep.equal([]);
-    expect(c.found().states(), 'the rejected join does not prevent the bootstrap').to.have.length(3);
+    c = new ClusterMapFixture();
+    expect(c.join('n1').status).to.equal('NOT_FOUNDED');
+    expect(c.leave('n1').status).to.equal('UNKNOWN_NODE');
+    expect(c.memberStates()).to.deep.equal([]);
+    expect(c.bootstrap().memberStates(), 'the rejected join does not prevent the bootstrap').to.have.length(3);
   });
 
   it('updates the address of a member that joins again from another address', () => {
@@ -64,23 +64,23 @@ describe('cluster membership', () => {
   });
 
   it('rejects a join with a known node ID but another incarnation, even if that member is leaving or removed', () => {
-    for (const change of [() => {}, () => c.leave('n3'), () => c.place(...withoutN3()).gone('n3')]) {
+    for (const change of [() => {}, () => c.leave('n3'), () => c.place(...movesOffN3()).completeRemoval('n3')]) {
       change();
-      const asked = c.join('n3', '127.0.0.1:7103', 'new data');
-      expect(asked.now).to.equal('NAME_TAKEN');
-      expect(asked.message).to.match(/choose another ID/);
+      const response = c.join('n3', '127.0.0.1:7103', 'new data');
+      expect(response.status).to.equal('NAME_TAKEN');
+      expect(response.message).to.match(/choose another ID/);
     }
-    expect(c.states()).to.include('n3 removed');
+    expect(c.memberStates()).to.include('n3 removed');
   });
 
   it('lists a leaving node as a member, and keeps only the ID and incarnation of a removed node', () => {
     c.join('n4');
     c.leave('n4');
-    expect(c.states()).to.include('n4 leaving');
+    expect(c.memberStates()).to.include('n4 leaving');
     expect([...c.map.members()].map(({ id }) => id)).to.include('n4');
-    c.gone('n4');
-    expect(c.states()).to.include('n4 removed');
-    expect([...c.map.members()].map(({ id }) => id)).to.deep.equal(FIRST_MEMBERS);
+    c.completeRemoval('n4');
+    expect(c.memberStates()).to.include('n4 removed');
+    expect([...c.map.members()].map(({ id }) => id)).to.deep.equal(INITIAL_MEMBERS);
     expect(c.map.member('n4')).to.deep.include({ address: '', incarnation: 'data-of-n4' });
   });
 
@@ -96,90 +96,94 @@ describe('cluster membership', () => {
 
   it('does not remove a leaving node while a shard is still placed on it', () => {
     c.leave('n3');
-    expect(c.gone('n3').states()).to.include('n3 leaving');
-    c.place(...withoutN3().slice(1));
-    expect(c.gone('n3').states(), 'one shard is still on n3').to.include('n3 leaving');
-    c.place(...withoutN3());
-    expect(c.gone('n3').states()).to.include('n3 removed');
+    expect(c.completeRemoval('n3').memberStates()).to.include('n3 leaving');
+    c.place(...movesOffN3().slice(1));
+    expect(c.completeRemoval('n3').memberStates(), 'one shard is still on n3').to.include('n3 leaving');
+    c.place(...movesOffN3());
+    expect(c.completeRemoval('n3').memberStates()).to.include('n3 removed');
   });
 
   it('ignores a removal that was proposed before the node rejoined', () => {
     c.join('n4');
-    const late = encodeRemovalEntry([['n4', c.map.member('n4')?.since ?? 0]]);
-    expect(c.enter(late).states(), 'it never left').to.include('n4 member');
+    const staleRemoval = encodeRemovalEntry([['n4', c.map.member('n4')?.since ?? 0]]);
+    expect(c.applyEntry(staleRemoval).memberStates(), 'it never left').to.include('n4 member');
     c.leave('n4');
     c.join('n4');
-    expect(c.enter(late).states(), 'it stays').to.include('n4 member');
+    expect(c.applyEntry(staleRemoval).memberStates(), 'it stays').to.include('n4 member');
     c.leave('n4');
-    expect(c.enter(late).states(), 'the node may have received a shard since it rejoined').to.include('n4 leaving');
-    expect(c.gone('n4', 'n9').states()).to.include('n4 removed');
+    expect(
+      c.applyEntry(staleRemoval).memberStates(),
+      'the node may have received a shard since it rejoined',
+    ).to.include('n4 leaving');
+    expect(c.completeRemoval('n4', 'n9').memberStates()).to.include('n4 removed');
   });
 
   it('rejects a leave by the last remaining member', () => {
-    expect([c.leave('n1').now, c.leave('n3').now, c.leave('n2').now]).to.deep.equal([
+    expect([c.leave('n1').status, c.leave('n3').status, c.leave('n2').status]).to.deep.equal([
       'leaving',
       'leaving',
       'LAST_MEMBER',
     ]);
     c.join('n1');
-    expect(c.leave('n2').now).to.equal('leaving');
+    expect(c.leave('n2').status).to.equal('leaving');
   });
 
   it('rejects a leave by an unknown node', () => {
-    expect(c.leave('n9').now).to.equal('UNKNOWN_NODE');
+    expect(c.leave('n9').status).to.equal('UNKNOWN_NODE');
   });
 
   it('rejects a join at the member limit, counting leaving nodes as members', () => {
-    c = new MapGroup({ members: { members_max: 4, names_max: 100 } }).found();
+    c = new ClusterMapFixture({ members: { members_max: 4, names_max: 100 } }).bootstrap();
     c.join('n4');
-    expect(c.join('n5').now).to.equal('MEMBER_LIMIT');
+    expect(c.join('n5').status).to.equal('MEMBER_LIMIT');
     c.leave('n4');
-    expect(c.join('n5').now, 'a leaving node still counts').to.equal('MEMBER_LIMIT');
-    expect(c.join('n4').now, 'it stays').to.have.length(5);
+    expect(c.join('n5').status, 'a leaving node still counts').to.equal('MEMBER_LIMIT');
+    expect(c.join('n4').status, 'it stays').to.have.length(5);
     remove('n4');
-    expect(c.join('n5').now).to.have.length(5);
-    expect(c.join('n4').now, 'another node has taken the slot').to.equal('MEMBER_LIMIT');
+    expect(c.join('n5').status).to.have.length(5);
+    expect(c.join('n4').status, 'another node has taken the slot').to.equal('MEMBER_LIMIT');
   });
 
   it('rejects new node IDs once the lifetime limit on IDs is reached, but lets known IDs rejoin', () => {
-    c = new MapGroup({ members: { members_max: 64, names_max: 4 } }).found();
+    c = new ClusterMapFixture({ members: { members_max: 64, names_max: 4 } }).bootstrap();
     c.join('n4');
     remove('n4');
-    expect(c.join('n5').now).to.equal('MEMBER_LIMIT');
-    expect(c.join('n4').now).to.have.length(5);
+    expect(c.join('n5').status).to.equal('MEMBER_LIMIT');
+    expect(c.join('n4').status).to.have.length(5);
     remove('n4');
-    expect(c.states()).to.deep.equal(['n1 member', 'n2 member', 'n3 member', 'n4 removed']);
+    expect(c.memberStates()).to.deep.equal(['n1 member', 'n2 member', 'n3 member', 'n4 removed']);
   });
 
   it('rejects a join with a malformed or unprintable node ID, address or incarnation', () => {
-    for (const id of ['', '4n', 'n 4', 'n4\u001b[2J', 'é4']) expect(c.join(id, 'a:1', 'x').now, id).to.equal('INVALID');
+    for (const id of ['', '4n', 'n 4', 'n4\u001b[2J', 'é4'])
+      expect(c.join(id, 'a:1', 'x').status, id).to.equal('INVALID');
     for (const address of ['', '7104', 'localhost', 'a:99999', 'a\u202e:1'])
-      expect(c.join('n4', address).now, address).to.equal('INVALID');
-    for (const incarnation of ['', 'a\nb']) expect(c.join('n4', 'a:1', incarnation).now).to.equal('INVALID');
-    expect(c.states()).to.have.length(3);
+      expect(c.join('n4', address).status, address).to.equal('INVALID');
+    for (const incarnation of ['', 'a\nb']) expect(c.join('n4', 'a:1', incarnation).status).to.equal('INVALID');
+    expect(c.memberStates()).to.have.length(3);
   });
 
   it('fits the member list into one frame with the maximum number of node IDs', () => {
-    const wide = `${'界'.repeat(LIMITS.address_length_max - 3)}:17`;
+    const longestAddress = `${'界'.repeat(LIMITS.address_length_max - 3)}:17`;
     const idOf = (i: number) => `n${i}`.padEnd(LIMITS.id_length_max, 'x');
-    const join = (i: number) => c.join(idOf(i), wide, 'f'.repeat(LIMITS.incarnation_length_max)).now;
-    const stay = LIMITS.members_max - FIRST_MEMBERS.length;
-    const others = LIMITS.member_names_max - FIRST_MEMBERS.length;
-    for (let i = 0; i < others; i++) {
+    const join = (i: number) => c.join(idOf(i), longestAddress, 'f'.repeat(LIMITS.incarnation_length_max)).status;
+    const remainingCount = LIMITS.members_max - INITIAL_MEMBERS.length;
+    const joinCount = LIMITS.member_names_max - INITIAL_MEMBERS.length;
+    for (let i = 0; i < joinCount; i++) {
       join(i);
-      if (i < others - stay) remove(idOf(i));
+      if (i < joinCount - remainingCount) remove(idOf(i));
     }
-    remove(idOf(others - 1));
-    expect(join(others)).to.equal('MEMBER_LIMIT');
-    expect(join(others - 1)).to.have.length(5);
-    expect(c.states()).to.have.length(LIMITS.member_names_max);
+    remove(idOf(joinCount - 1));
+    expect(join(joinCount)).to.equal('MEMBER_LIMIT');
+    expect(join(joinCount - 1)).to.have.length(5);
+    expect(c.memberStates()).to.have.length(LIMITS.member_names_max);
     const list = c.group.c.machine.read(OPERATIONS['member.list'].number, encode([]));
     expect(list.form === 'result' ? list.bytes.length : 0).to.be.within(500_000, LIMITS.frame_bytes_max - 100);
   });
 
   /** Moves that have every shard leave n3 where that is not so yet. */
-  function withoutN3() {
-    const there = [...c.map.placements()].filter(({ replicas }) => replicas.includes('n3'));
-    return there.map(({ group, epoch }) => [group, epoch, ['n1', 'n2'], ''] as const);
+  function movesOffN3() {
+    const shardsOnN3 = [...c.map.placements()].filter(({ replicas }) => replicas.includes('n3'));
+    return shardsOnN3.map(({ group, epoch }) => [group, epoch, ['n1', 'n2'], ''] as const);
   }
 });

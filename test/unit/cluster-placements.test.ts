@@ -1,33 +1,35 @@
 /** Where shards shall be: proposals change it only as long as they rest on what is so. */
 import { expect } from 'chai';
 import { encodeSettledEntry } from '../../node/services/entry.js';
-import { MapGroup } from './map-words.js';
+import { ClusterMapFixture } from './map-words.js';
 
 describe('shard placement', () => {
-  let c: MapGroup;
+  let c: ClusterMapFixture;
 
   beforeEach(() => {
-    c = new MapGroup().found(4);
+    c = new ClusterMapFixture().bootstrap(4);
     c.join('n4');
   });
 
   it('places every shard on all initial members at bootstrap', () => {
     expect([...c.map.placements()].map(({ group }) => group)).to.deep.equal(['s0', 's1', 's2', 's3']);
-    for (const group of ['s0', 's3']) expect(c.shard(group)).to.equal('n1 n2 n3, epoch 1, settled');
+    for (const group of ['s0', 's3']) expect(c.describePlacement(group)).to.equal('n1 n2 n3, epoch 1, settled');
   });
 
   it('moves a shard, and marks it as settled once its Raft configuration matches', () => {
     c.place(['s1', 1, ['n4', 'n2', 'n1'], 'n4']);
-    expect(c.shard('s1')).to.equal('n1 n2 n4, led by n4, epoch 2');
-    expect(c.shard('s0'), 'another shard').to.equal('n1 n2 n3, epoch 1, settled');
-    expect(c.settle('s1', 2).shard('s1')).to.equal('n1 n2 n4, led by n4, epoch 2, settled');
+    expect(c.describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2');
+    expect(c.describePlacement('s0'), 'another shard').to.equal('n1 n2 n3, epoch 1, settled');
+    expect(c.settle('s1', 2).describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2, settled');
   });
 
   it('keeps a shard settled if only its preferred leader changes', () => {
-    expect(c.place(['s1', 1, ['n3', 'n2', 'n1'], 'n2']).shard('s1')).to.equal('n1 n2 n3, led by n2, epoch 2, settled');
+    expect(c.place(['s1', 1, ['n3', 'n2', 'n1'], 'n2']).describePlacement('s1')).to.equal(
+      'n1 n2 n3, led by n2, epoch 2, settled',
+    );
     c.place(['s1', 2, ['n1', 'n2'], 'n2']);
     expect(
-      c.place(['s1', 3, ['n1', 'n2'], '']).shard('s1'),
+      c.place(['s1', 3, ['n1', 'n2'], '']).describePlacement('s1'),
       'a leader change does not settle the shard either',
     ).to.equal('n1 n2, epoch 4');
   });
@@ -35,17 +37,19 @@ describe('shard placement', () => {
   it('ignores a change that is based on another epoch', () => {
     c.place(['s1', 1, ['n1', 'n2', 'n4'], '']);
     c.place(['s1', 1, ['n1'], ''], ['s1', 3, ['n1'], ''], ['s2', 1, ['n1'], '']);
-    expect([c.shard('s1'), c.shard('s2')], 'the other changes in the entry still apply').to.deep.equal([
+    expect(
+      [c.describePlacement('s1'), c.describePlacement('s2')],
+      'the other changes in the entry still apply',
+    ).to.deep.equal(['n1 n2 n4, epoch 2', 'n1, epoch 2']);
+    expect(c.settle('s1', 1).describePlacement('s1'), 'a stale epoch does not settle the shard').to.equal(
       'n1 n2 n4, epoch 2',
-      'n1, epoch 2',
-    ]);
-    expect(c.settle('s1', 1).shard('s1'), 'a stale epoch does not settle the shard').to.equal('n1 n2 n4, epoch 2');
+    );
   });
 
   it('ignores a change that equals the current placement', () => {
     const { changedIndex } = c.map;
     c.place(['s1', 1, ['n1', 'n2', 'n3'], '']).settle('s1', 1);
-    expect(c.shard('s1')).to.equal('n1 n2 n3, epoch 1, settled');
+    expect(c.describePlacement('s1')).to.equal('n1 n2 n3, epoch 1, settled');
     expect(c.map.changedIndex).to.equal(changedIndex);
   });
 
@@ -53,21 +57,23 @@ describe('shard placement', () => {
     c.join('n5');
     c.leave('n5');
     for (const id of ['n5', 'n9']) c.place(['s1', 1, ['n1', 'n2', id], '']);
-    c.gone('n5');
+    c.completeRemoval('n5');
     c.place(['s1', 1, ['n1', 'n2', 'n5'], '']);
-    expect(c.shard('s1')).to.equal('n1 n2 n3, epoch 1, settled');
+    expect(c.describePlacement('s1')).to.equal('n1 n2 n3, epoch 1, settled');
   });
 
   it('lets a replica stay on a leaving node, but never adds a replica to one', () => {
     c.leave('n3');
-    expect(c.place(['s1', 1, ['n1', 'n3', 'n4'], 'n3']).shard('s1')).to.equal('n1 n3 n4, led by n3, epoch 2');
-    expect(c.place(['s1', 2, ['n1', 'n4'], '']).shard('s1')).to.equal('n1 n4, epoch 3');
-    expect(c.place(['s1', 3, ['n1', 'n3'], '']).shard('s1')).to.equal('n1 n4, epoch 3');
+    expect(c.place(['s1', 1, ['n1', 'n3', 'n4'], 'n3']).describePlacement('s1')).to.equal(
+      'n1 n3 n4, led by n3, epoch 2',
+    );
+    expect(c.place(['s1', 2, ['n1', 'n4'], '']).describePlacement('s1')).to.equal('n1 n4, epoch 3');
+    expect(c.place(['s1', 3, ['n1', 'n3'], '']).describePlacement('s1')).to.equal('n1 n4, epoch 3');
   });
 
   it('requires at least one replica and a leader among the replicas, and drops duplicate replicas', () => {
     c.place(['s1', 1, [], ''], ['s2', 1, ['n1', 'n2'], 'n3'], ['s3', 1, ['n1', 'n1'], 'n1'], ['s4', 1, ['n1'], '']);
-    expect(['s1', 's2', 's3', 's4'].map((group) => c.shard(group))).to.deep.equal([
+    expect(['s1', 's2', 's3', 's4'].map((group) => c.describePlacement(group))).to.deep.equal([
       'n1 n2 n3, epoch 1, settled',
       'n1 n2 n3, epoch 1, settled',
       'n1, led by n1, epoch 2',
@@ -77,7 +83,7 @@ describe('shard placement', () => {
 
   it('returns all placements from the shard.map read', () => {
     c.place(['s1', 1, ['n1', 'n4'], 'n4']);
-    expect(c.group.c.look('shard.map', [])).to.deep.equal([
+    expect(c.group.c.query('shard.map', [])).to.deep.equal([
       ['s0', ['n1', 'n2', 'n3'], '', 1, true],
       ['s1', ['n1', 'n4'], 'n4', 2, false],
       ['s2', ['n1', 'n2', 'n3'], '', 1, true],
@@ -87,13 +93,16 @@ describe('shard placement', () => {
 
   it('marks several shards as settled in one log entry', () => {
     c.place(['s0', 1, ['n1'], ''], ['s1', 1, ['n1'], '']);
-    c.enter(
+    c.applyEntry(
       encodeSettledEntry([
         ['s0', 2],
         ['s9', 1],
         ['s1', 2],
       ]),
     );
-    expect([c.shard('s0'), c.shard('s1')]).to.deep.equal(['n1, epoch 2, settled', 'n1, epoch 2, settled']);
+    expect([c.describePlacement('s0'), c.describePlacement('s1')]).to.deep.equal([
+      'n1, epoch 2, settled',
+      'n1, epoch 2, settled',
+    ]);
   });
 });

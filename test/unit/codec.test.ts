@@ -6,7 +6,7 @@ import msgpack from 'msgpack-lite';
 import { checkEncodable, decode, encode, encodeBorrowed } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { someValue } from './values.js';
+import { arbitraryValue } from './values.js';
 
 const simpleItem = fc.oneof(
   fc.constantFrom(null, true, false),
@@ -20,12 +20,12 @@ const simpleValue = fc.oneof(
   fc.array(fc.oneof(simpleItem, fc.array(simpleItem, { maxLength: 3 })), { maxLength: 20, size: 'max' }),
 );
 
-function expectAsByLibrary(value: unknown): void {
+function expectSameAsMsgpackLite(value: unknown): void {
   expect(encode(value)).to.deep.equal(msgpack.encode(value));
   expect(encodeBorrowed(value)).to.deep.equal(msgpack.encode(value));
 }
 
-function refused(value: unknown): string {
+function encodeErrorOf(value: unknown): string {
   try {
     encode(value);
   } catch (error) {
@@ -36,7 +36,7 @@ function refused(value: unknown): string {
   return 'accepted';
 }
 
-function nested(depth: number): unknown {
+function nestedValue(depth: number): unknown {
   let value: unknown = 1;
   for (let i = 0; i < depth; i++) value = i % 2 === 0 ? [value] : { value };
   return value;
@@ -45,7 +45,7 @@ function nested(depth: number): unknown {
 describe('MessagePack encode and decode', () => {
   it('round-trips every supported value', () => {
     fc.assert(
-      fc.property(someValue, (value) => {
+      fc.property(arbitraryValue, (value) => {
         expect(decode(encode(value))).to.deep.equal(value);
       }),
     );
@@ -64,26 +64,26 @@ describe('MessagePack encode and decode', () => {
       Array(250).fill(bytes),
       [],
     ])
-      expectAsByLibrary(value);
-    fc.assert(fc.property(simpleValue, expectAsByLibrary));
+      expectSameAsMsgpackLite(value);
+    fc.assert(fc.property(simpleValue, expectSameAsMsgpackLite));
   });
 
   it('decode values as msgpack-lite does, and corrupt ones either identically or not at all', () => {
     fc.assert(
-      fc.property(fc.oneof(simpleValue, someValue), fc.nat(), fc.nat(255), (value, place, byte) => {
+      fc.property(fc.oneof(simpleValue, arbitraryValue), fc.nat(), fc.nat(255), (value, position, byte) => {
         const bytes = msgpack.encode(value);
         expect(decode(bytes)).to.deep.equal(value);
-        const at = place % bytes.length;
+        const at = position % bytes.length;
         const changed = Buffer.from(bytes).fill(byte, at, at + 1);
         for (const other of [changed, bytes.subarray(0, at), Buffer.concat([bytes, Buffer.of(byte)])]) {
-          let read: unknown;
+          let decoded: unknown;
           try {
-            read = decode(other);
+            decoded = decode(other);
           } catch (error) {
             expect((error as ConcordError).code).to.equal('BAD_MESSAGE');
             continue;
           }
-          expect(read).to.deep.equal(msgpack.decode(other));
+          expect(decoded).to.deep.equal(msgpack.decode(other));
         }
       }),
       { numRuns: 1000 },
@@ -104,11 +104,11 @@ describe('MessagePack encode and decode', () => {
 
   it('returns encoded buffers that later calls do not overwrite', () => {
     fc.assert(
-      fc.property(fc.array(someValue, { minLength: 2 }), (values) => {
+      fc.property(fc.array(arbitraryValue, { minLength: 2 }), (values) => {
         const encoded = values.map(encode);
-        const kept = encoded.map((bytes) => bytes.toString('hex'));
+        const hexBefore = encoded.map((bytes) => bytes.toString('hex'));
         for (const value of values) encodeBorrowed([value, 'x'.repeat(3000)]);
-        expect(encoded.map((bytes) => bytes.toString('hex'))).to.deep.equal(kept);
+        expect(encoded.map((bytes) => bytes.toString('hex'))).to.deep.equal(hexBefore);
       }),
     );
   });
@@ -134,29 +134,29 @@ describe('MessagePack encode and decode', () => {
 
   it('rejects values that would decode differently, such as Map, Date, bigint and lone surrogates', () => {
     class Thing {}
-    expect(refused(new Map([[1, 2]]))).to.match(/a Map: .*plain object/);
-    expect(refused({ list: [new Set([1])] })).to.match(/a Set at list\.0/);
-    expect(refused(new Date(0))).to.match(/a Date/);
-    expect(refused(new ArrayBuffer(3))).to.match(/an? ArrayBuffer/);
-    expect(refused(new Thing())).to.match(/a Thing/);
-    expect(refused(new Error('no'))).to.match(/a Error/);
-    expect(refused(10n)).to.match(/bigint/);
-    expect(refused([() => 1])).to.match(/a function at 0/);
-    expect(refused(Symbol('s'))).to.match(/symbol/);
-    expect(refused('half \ud83d')).to.match(/surrogate/);
-    expect(refused({ '\udc00': 1 })).to.match(/surrogate/);
+    expect(encodeErrorOf(new Map([[1, 2]]))).to.match(/a Map: .*plain object/);
+    expect(encodeErrorOf({ list: [new Set([1])] })).to.match(/a Set at list\.0/);
+    expect(encodeErrorOf(new Date(0))).to.match(/a Date/);
+    expect(encodeErrorOf(new ArrayBuffer(3))).to.match(/an? ArrayBuffer/);
+    expect(encodeErrorOf(new Thing())).to.match(/a Thing/);
+    expect(encodeErrorOf(new Error('no'))).to.match(/a Error/);
+    expect(encodeErrorOf(10n)).to.match(/bigint/);
+    expect(encodeErrorOf([() => 1])).to.match(/a function at 0/);
+    expect(encodeErrorOf(Symbol('s'))).to.match(/symbol/);
+    expect(encodeErrorOf('half \ud83d')).to.match(/surrogate/);
+    expect(encodeErrorOf({ '\udc00': 1 })).to.match(/surrogate/);
   });
 
   it('encodes any Uint8Array as bytes, and accepts plain objects from another VM context', () => {
     const foreign = runInNewContext('({ bytes: new Uint8Array([1, 2]), list: [{}] })');
     expect(decode(encode(foreign))).to.deep.equal({ bytes: Buffer.from([1, 2]), list: [{}] });
     expect(decode(encode(new Uint8Array([0, 1, 2, 3]).subarray(1, 3)))).to.deep.equal(Buffer.from([1, 2]));
-    expect(refused(runInNewContext('new Map()'))).to.match(/a Map/);
+    expect(encodeErrorOf(runInNewContext('new Map()'))).to.match(/a Map/);
   });
 
   it('rejects object keys with a special meaning, such as __proto__', () => {
-    expect(refused(JSON.parse('{"__proto__": 1}'))).to.match(/__proto__/);
-    expect(refused({ _isUint64BE: true })).to.match(/_isUint64BE/);
+    expect(encodeErrorOf(JSON.parse('{"__proto__": 1}'))).to.match(/__proto__/);
+    expect(encodeErrorOf({ _isUint64BE: true })).to.match(/_isUint64BE/);
   });
 
   it('round-trips objects that have `constructor` and `prototype` keys', () => {
@@ -169,26 +169,26 @@ describe('MessagePack encode and decode', () => {
   it('rejects cycles and nesting beyond the depth limit, and accepts nesting at the limit', () => {
     const cycle: unknown[] = [];
     cycle.push(cycle);
-    expect(refused(cycle)).to.match(/nested deeper/);
-    expect(refused(nested(LIMITS.depth_max + 1))).to.match(/nested deeper/);
-    expect(decode(encode(nested(LIMITS.depth_max)))).to.deep.equal(nested(LIMITS.depth_max));
+    expect(encodeErrorOf(cycle)).to.match(/nested deeper/);
+    expect(encodeErrorOf(nestedValue(LIMITS.depth_max + 1))).to.match(/nested deeper/);
+    expect(decode(encode(nestedValue(LIMITS.depth_max)))).to.deep.equal(nestedValue(LIMITS.depth_max));
   });
 
   it('rejects values above the item limit, and accepts values at the limit', () => {
     const list = (items: number) => Array.from({ length: items }, () => 1);
     const map = (keys: number) => Object.fromEntries(Array.from({ length: keys }, (_, i) => [`k${i}`, i]));
     expect(decode(encode(list(LIMITS.items_max - 1)))).to.have.length(LIMITS.items_max - 1);
-    expect(refused(list(LIMITS.items_max))).to.match(/items/);
+    expect(encodeErrorOf(list(LIMITS.items_max))).to.match(/items/);
     expect(Object.keys(decode(encode(map((LIMITS.items_max - 2) / 2))) as object)).to.have.length(
       (LIMITS.items_max - 2) / 2,
     );
-    expect(refused(map(LIMITS.items_max / 2))).to.match(/items/);
+    expect(encodeErrorOf(map(LIMITS.items_max / 2))).to.match(/items/);
   });
 
   it('decodes every value that the encoder accepts', () => {
     fc.assert(
       fc.property(fc.anything({ withBigInt: true, withMap: true, withSet: true, withDate: true }), (value) => {
-        if (refused(value) === 'accepted') expect(() => decode(encode(value))).to.not.throw();
+        if (encodeErrorOf(value) === 'accepted') expect(() => decode(encode(value))).to.not.throw();
       }),
     );
   });
@@ -208,10 +208,10 @@ describe('MessagePack encode and decode', () => {
 
 describe('encoding of undefined', () => {
   it('omits undefined from objects and turns it into null in arrays, like JSON', () => {
-    const carried = (value: unknown) => decode(encode(value));
+    const roundTrip = (value: unknown) => decode(encode(value));
     for (const value of [{ a: undefined }, { a: { b: undefined, c: [1, undefined] }, d: 2 }, new Array(2)])
-      expect(carried(value)).to.deep.equal(JSON.parse(JSON.stringify(value)));
-    expect(carried([Buffer.of(1), [undefined]])).to.deep.equal([Buffer.of(1), [null]]);
+      expect(roundTrip(value)).to.deep.equal(JSON.parse(JSON.stringify(value)));
+    expect(roundTrip([Buffer.of(1), [undefined]])).to.deep.equal([Buffer.of(1), [null]]);
   });
 });
 

@@ -12,7 +12,7 @@ const { program } = createProgram(String, {} as ProgramActions, String);
 /** The command line that `concord` runs for these shell arguments. */
 async function lineFromShell(args: readonly string[]): Promise<string> {
   const lines: string[] = [];
-  const run: ProgramActions['run'] = async (given) => lines.push(...given);
+  const run: ProgramActions['run'] = async (commandLines) => lines.push(...commandLines);
   await runProgram(args, String, { run } as ProgramActions);
   return lines.join('\n');
 }
@@ -27,10 +27,10 @@ describe('help topics', () => {
   });
 
   it('lists the topics in the same order in `concord --help` and at the prompt', () => {
-    const titlesIn = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in HELP_TOPICS);
+    const extractTitles = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in HELP_TOPICS);
     const titles = Object.keys(HELP_TOPICS).map((title) => `${title}:`);
-    expect(titlesIn(program.helpInformation())).to.deep.equal(titles);
-    expect(titlesIn(help())).to.deep.equal(titles.filter((title) => title !== 'Scripts and benchmarks:'));
+    expect(extractTitles(program.helpInformation())).to.deep.equal(titles);
+    expect(extractTitles(help())).to.deep.equal(titles.filter((title) => title !== 'Scripts and benchmarks:'));
   });
 });
 

@@ -9,11 +9,11 @@ import { heapFlags } from '../../tui/cluster/node-process.js';
 import { projectRoot } from '../mutations/source.js';
 
 describe('V8 code cache for bundles', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'concord-compiled-'));
+  const directory = mkdtempSync(join(tmpdir(), 'concord-compiled-'));
   const global = globalThis as { output?: unknown };
 
-  const bundle = (name: string, text: string): string => {
-    const path = join(folder, name);
+  const writeBundle = (name: string, text: string): string => {
+    const path = join(directory, name);
     writeFileSync(path, text);
     return path;
   };
@@ -23,11 +23,11 @@ describe('V8 code cache for bundles', () => {
 
   after(() => {
     delete global.output;
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   it('runs a bundle with its own URL and a working `require`', () => {
-    const path = bundle(
+    const path = writeBundle(
       'a.js',
       "(function (require, here) { globalThis.output = [here.url, require('node:path').sep]; })",
     );
@@ -36,30 +36,30 @@ describe('V8 code cache for bundles', () => {
   });
 
   it("uses the saved code cache only if the bundle's source is unchanged", () => {
-    const path = bundle('b.js', '(function () { globalThis.output = 1; })');
+    const path = writeBundle('b.js', '(function () { globalThis.output = 1; })');
     const first = compile(path);
     expect(first.taken).to.equal(false);
     first.keep();
     expect(compile(path).taken).to.equal(true);
 
     // As long as the first one.
-    bundle('b.js', '(function () { globalThis.output = 2; })');
+    writeBundle('b.js', '(function () { globalThis.output = 2; })');
     const changed = compile(path);
     expect(changed.taken).to.equal(false);
     changed.run();
     expect(global.output).to.equal(2);
   });
 
-  const OTHER_RUNTIMES: readonly (readonly [what: string, owner: object, property: string, value: string])[] = [
+  const OTHER_RUNTIMES: readonly (readonly [label: string, owner: object, property: string, value: string])[] = [
     ['Node.js version', process, 'version', 'v20.0.0'],
     ['V8 version', process.versions, 'v8', '11.3.244.8-node.1'],
     ['platform', process, 'platform', 'sunos'],
     ['architecture', process, 'arch', 's390x'],
     ['build of Node.js', process, 'execPath', fileURLToPath(import.meta.url)],
   ];
-  for (const [what, owner, property, value] of OTHER_RUNTIMES)
-    it(`ignores a code cache that was written by another ${what}`, () => {
-      const path = bundle(`${property}.js`, '(function () {})');
+  for (const [label, owner, property, value] of OTHER_RUNTIMES)
+    it(`ignores a code cache that was written by another ${label}`, () => {
+      const path = writeBundle(`${property}.js`, '(function () {})');
       const original = Object.getOwnPropertyDescriptor(owner, property) ?? {};
       Object.defineProperty(owner, property, { ...original, value });
       try {
@@ -71,7 +71,7 @@ describe('V8 code cache for bundles', () => {
     });
 
   it('ignores a code cache that is truncated or has a flipped bit', () => {
-    const path = bundle('corrupt.js', '(function () {})');
+    const path = writeBundle('corrupt.js', '(function () {})');
     compile(path).keep();
     const intact = readFileSync(`${path}.compiled`);
     for (let at = 0; at < intact.length; at += 7) {
@@ -92,11 +92,13 @@ describe('V8 code cache for bundles', () => {
 
   it("accepts the node bundle's code cache with the V8 flags of both a manual and a supervised start", () => {
     const root = projectRoot();
-    const byHand = /exec node (.*) "\$0"/.exec(readFileSync(join(root, 'dist/node/main.js'), 'utf8'))?.[1]?.split(' ');
-    const look = `import { compile } from './dist/node/compiled.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
-    for (const options of [byHand ?? [], heapFlags(null)]) {
-      const words = [...options, '--input-type=module', '-e', look];
-      expect(execFileSync(process.execPath, words, { cwd: root, encoding: 'utf8' }), options.join(' ')).to.equal(
+    const manualFlags = /exec node (.*) "\$0"/
+      .exec(readFileSync(join(root, 'dist/node/main.js'), 'utf8'))?.[1]
+      ?.split(' ');
+    const script = `import { compile } from './dist/node/compiled.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
+    for (const options of [manualFlags ?? [], heapFlags(null)]) {
+      const args = [...options, '--input-type=module', '-e', script];
+      expect(execFileSync(process.execPath, args, { cwd: root, encoding: 'utf8' }), options.join(' ')).to.equal(
         'true\n',
       );
     }

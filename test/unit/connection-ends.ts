@@ -16,7 +16,7 @@ export const answer: Message = { kind: 'answer', correlation: 7, value: true };
 export const vote: Message = { kind: 'timeout_now', group: 's0', term: 3 };
 
 /** An owner that writes down what its connection tells. */
-export class Owner implements ConnectionHandlers {
+export class RecordingHandlers implements ConnectionHandlers {
   readonly events: string[] = [];
   readonly messages: Message[] = [];
   readonly reasons: CloseReason[] = [];
@@ -42,7 +42,7 @@ export class Owner implements ConnectionHandlers {
 }
 
 /** The other end as a program of whoever: it sends any bytes and takes frames apart. */
-class Raw {
+class RawClient {
   readonly received: Message[] = [];
   readonly chunks: Buffer[] = [];
   closed = false;
@@ -72,17 +72,17 @@ class Raw {
   }
 
   /** The code with which it was refused. */
-  get refusal(): string | undefined {
+  get rejectionCode(): string | undefined {
     const last = this.received.at(-1);
     return last?.kind === 'refused' ? last.code : undefined;
   }
 }
 
 /** A node that listens at ADDRESS, and whoever comes to it. */
-export class Ends {
+export class ConnectionFixture {
   readonly env = new Loopback();
   /** Owner of what is accepted from now on. */
-  server = new Owner();
+  server = new RecordingHandlers();
   /** The socket that was accepted last. */
   serverSocket: Socket | undefined;
   judge: (hello: MessageOf<'hello'>) => MessageOf<'welcome'> | ConcordError = () => welcome();
@@ -92,7 +92,7 @@ export class Ends {
       ADDRESS,
       (socket) => {
         this.serverSocket = socket;
-        return accept(socket, this.env.scheduler, { authorize: (said) => this.judge(said) }, this.server);
+        return accept(socket, this.env.scheduler, { authorize: (greeting) => this.judge(greeting) }, this.server);
       },
       () => {},
     );
@@ -100,16 +100,16 @@ export class Ends {
   }
 
   /** Dials as the given role and lets hello happen. */
-  dialled(role: 'client' | 'peer' = 'client'): Owner {
-    const owner = new Owner();
+  connect(role: 'client' | 'peer' = 'client'): RecordingHandlers {
+    const owner = new RecordingHandlers();
     owner.connection = dial(this.env, ADDRESS, hello({ role }), owner);
     this.env.settle();
     return owner;
   }
 
   /** Another program at the other end; with a role it has said hello. */
-  raw(role?: 'client' | 'peer'): Raw {
-    const end = new Raw(this.env);
+  connectRaw(role?: 'client' | 'peer'): RawClient {
+    const end = new RawClient(this.env);
     this.env.settle();
     if (role !== undefined) {
       end.send(hello({ role }));

@@ -4,73 +4,73 @@ import { dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message } from '../../protocol/messages.js';
-import { answer, Ends, keepalive, Owner, vote } from './connection-ends.js';
+import { answer, ConnectionFixture, keepalive, RecordingHandlers, vote } from './connection-ends.js';
 import { ADDRESS, hello } from './greetings.js';
 
 describe('connection', () => {
-  let ends: Ends;
+  let fixture: ConnectionFixture;
 
   beforeEach(() => {
-    ends = new Ends();
+    fixture = new ConnectionFixture();
   });
 
   describe('writing', () => {
     it('coalesces all messages of one loop iteration into one socket write', () => {
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       end.chunks.length = 0;
-      for (let i = 0; i < 100; i++) ends.server.connection?.send(answer);
-      ends.env.settle();
+      for (let i = 0; i < 100; i++) fixture.server.connection?.send(answer);
+      fixture.env.settle();
       expect(end.chunks).to.have.length(1);
       expect(end.received.filter((message) => message.kind === 'answer')).to.have.length(100);
     });
 
     it('waits for flush() if the owner has a `dirty` handler, and calls that handler once per batch', () => {
       let dirty = 0;
-      const owner = Object.assign(new Owner(), { onDirty: () => dirty++ });
-      const connection = dial(ends.env, ADDRESS, hello(), owner);
-      ends.env.settle();
+      const owner = Object.assign(new RecordingHandlers(), { onDirty: () => dirty++ });
+      const connection = dial(fixture.env, ADDRESS, hello(), owner);
+      fixture.env.settle();
       expect(dirty).to.equal(1);
-      expect(ends.server.events).to.deep.equal([]);
+      expect(fixture.server.events).to.deep.equal([]);
       connection.flush();
-      ends.env.settle();
+      fixture.env.settle();
       connection.send(keepalive);
       connection.send(keepalive);
-      ends.env.settle();
+      fixture.env.settle();
       expect(dirty).to.equal(2);
-      expect(ends.server.messages).to.deep.equal([]);
+      expect(fixture.server.messages).to.deep.equal([]);
       connection.flush();
-      ends.env.settle();
-      expect(ends.server.messages).to.have.length(2);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.have.length(2);
       connection.flush();
       expect(dirty).to.equal(2);
     });
 
     it('returns false from send() before the handshake and after end()', () => {
-      const owner = new Owner();
-      const connection = dial(ends.env, ADDRESS, hello(), owner);
+      const owner = new RecordingHandlers();
+      const connection = dial(fixture.env, ADDRESS, hello(), owner);
       expect(connection.send(keepalive)).to.equal(false);
-      ends.env.settle();
+      fixture.env.settle();
       expect(connection.send(keepalive)).to.equal(true);
       connection.end();
       expect(connection.send(keepalive)).to.equal(false);
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([keepalive]);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([keepalive]);
     });
 
     it('throws for an oversized or unencodable message, and still sends later messages', () => {
-      const client = ends.dialled();
+      const client = fixture.connect();
       const { connection } = client;
-      const big: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(LIMITS.frame_bytes_max) };
-      const odd: Message = { kind: 'admin', correlation: 1, deadline_ms: 1, word: 'x', argument: 1n };
-      expect(() => connection?.send(big))
+      const oversized: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(LIMITS.frame_bytes_max) };
+      const unencodable: Message = { kind: 'admin', correlation: 1, deadline_ms: 1, word: 'x', argument: 1n };
+      expect(() => connection?.send(oversized))
         .to.throw(ConcordError)
         .with.property('code', 'FRAME_TOO_BIG');
-      expect(() => connection?.send(odd))
+      expect(() => connection?.send(unencodable))
         .to.throw(ConcordError)
         .with.property('code', 'INVALID');
       connection?.send(keepalive);
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([keepalive]);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([keepalive]);
     });
   });
 
@@ -78,76 +78,76 @@ describe('connection', () => {
     const large: Message = { kind: 'answer', correlation: 1, value: Buffer.alloc(1_000_000) };
 
     it('stops reading requests from a client until that client reads its responses', () => {
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       end.socket.pause();
-      for (let i = 0; i <= LIMITS.outgoing_bytes_pause / 1_000_000; i++) ends.server.connection?.send(large);
-      ends.env.settle();
-      expect(ends.server.connection?.pendingBytes).to.be.above(LIMITS.outgoing_bytes_pause);
+      for (let i = 0; i <= LIMITS.outgoing_bytes_pause / 1_000_000; i++) fixture.server.connection?.send(large);
+      fixture.env.settle();
+      expect(fixture.server.connection?.pendingBytes).to.be.above(LIMITS.outgoing_bytes_pause);
       end.send(keepalive);
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([]);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([]);
       end.socket.resume();
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([keepalive]);
-      expect(ends.server.connection?.pendingBytes).to.equal(0);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([keepalive]);
+      expect(fixture.server.connection?.pendingBytes).to.equal(0);
     });
 
     it('never stops reading responses or peer messages, because both ends could deadlock', () => {
       const requests: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
       const entries: Message = { kind: 'append', ...raftFields, runs: [Buffer.alloc(1_000_000)] };
-      for (const [role, sent, back] of [
+      for (const [role, sent, reply] of [
         ['client', requests, answer],
         ['peer', entries, vote],
       ] as const) {
-        const owner = ends.dialled(role);
-        ends.serverSocket?.pause();
+        const owner = fixture.connect(role);
+        fixture.serverSocket?.pause();
         for (let i = 0; i <= LIMITS.outgoing_bytes_pause / 1_000_000; i++) owner.connection?.send(sent);
-        ends.env.settle();
+        fixture.env.settle();
         expect(owner.connection?.pendingBytes).to.be.above(LIMITS.outgoing_bytes_pause);
-        ends.server.connection?.send(back);
-        ends.env.settle();
-        expect(owner.messages).to.deep.equal([back]);
+        fixture.server.connection?.send(reply);
+        fixture.env.settle();
+        expect(owner.messages).to.deep.equal([reply]);
       }
     });
 
     it('disconnects with TOO_SLOW if the send buffer exceeds its limit', () => {
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       end.socket.pause();
       for (let i = 0; i <= LIMITS.outgoing_bytes_max / 1_000_000; i++) {
-        ends.server.connection?.send(large);
-        if (i % 10 === 0) ends.env.settle();
+        fixture.server.connection?.send(large);
+        if (i % 10 === 0) fixture.env.settle();
       }
-      ends.env.settle();
-      expect(ends.server.reason?.by).to.equal('us');
-      expect(ends.server.reason?.error?.code).to.equal('TOO_SLOW');
-      expect(ends.server.reasons).to.have.length(1);
+      fixture.env.settle();
+      expect(fixture.server.reason?.by).to.equal('us');
+      expect(fixture.server.reason?.error?.code).to.equal('TOO_SLOW');
+      expect(fixture.server.reasons).to.have.length(1);
       expect(end.closed).to.equal(true);
     });
 
     it('disconnects with TOO_SLOW if one loop iteration alone exceeds the send buffer limit', () => {
-      ends.raw('client');
-      for (let i = 0; i <= LIMITS.outgoing_bytes_max / 1_000_000; i++) ends.server.connection?.send(large);
-      ends.env.settle();
-      expect(ends.server.reason?.error?.code).to.equal('TOO_SLOW');
+      fixture.connectRaw('client');
+      for (let i = 0; i <= LIMITS.outgoing_bytes_max / 1_000_000; i++) fixture.server.connection?.send(large);
+      fixture.env.settle();
+      expect(fixture.server.reason?.error?.code).to.equal('TOO_SLOW');
     });
 
     it('disconnects with TOO_SLOW if the owner keeps sending but never flushes', () => {
-      const owner = Object.assign(new Owner(), { onDirty() {} });
-      const connection = dial(ends.env, ADDRESS, hello(), owner);
-      ends.env.settle();
+      const owner = Object.assign(new RecordingHandlers(), { onDirty() {} });
+      const connection = dial(fixture.env, ADDRESS, hello(), owner);
+      fixture.env.settle();
       connection.flush();
-      ends.env.settle();
+      fixture.env.settle();
       const request: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
       for (let i = 0; i <= LIMITS.outgoing_bytes_max / 1_000_000; i++) connection.send(request);
-      ends.env.settle();
+      fixture.env.settle();
       expect(owner.reason?.error?.code).to.equal('TOO_SLOW');
     });
 
     it('calls `drained` once all output is written, whether or not it had to be buffered', () => {
-      const owner = new Owner();
+      const owner = new RecordingHandlers();
       const onDrain = () => owner.events.push('drained');
-      owner.connection = dial(ends.env, ADDRESS, hello(), Object.assign(owner, { onDrain }));
-      ends.env.settle();
+      owner.connection = dial(fixture.env, ADDRESS, hello(), Object.assign(owner, { onDrain }));
+      fixture.env.settle();
       for (const message of [
         keepalive,
         { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) } as const,
@@ -155,21 +155,21 @@ describe('connection', () => {
         owner.events.length = 0;
         owner.connection.send(message);
         expect(owner.events).to.deep.equal([]);
-        ends.env.settle();
+        fixture.env.settle();
         expect(owner.events).to.deep.equal(['drained']);
         expect(owner.connection.pendingBytes).to.equal(0);
       }
     });
 
     it('lets the owner pause and resume reading', () => {
-      const end = ends.raw('client');
-      ends.server.connection?.pause();
+      const end = fixture.connectRaw('client');
+      fixture.server.connection?.pause();
       end.send(keepalive);
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([]);
-      ends.server.connection?.resume();
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([keepalive]);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([]);
+      fixture.server.connection?.resume();
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([keepalive]);
     });
   });
 });

@@ -4,74 +4,74 @@ import { dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { MESSAGES, type Message, messageToArray } from '../../protocol/messages.js';
-import { Ends, keepalive, Owner } from './connection-ends.js';
+import { ConnectionFixture, keepalive, RecordingHandlers } from './connection-ends.js';
 import { hello, welcome } from './greetings.js';
 
 describe('connection', () => {
-  let ends: Ends;
+  let fixture: ConnectionFixture;
 
   beforeEach(() => {
-    ends = new Ends();
+    fixture = new ConnectionFixture();
   });
 
   describe('handshake', () => {
     it('sends a hello from the connecting side and a welcome from the accepting side', () => {
-      const client = ends.dialled();
+      const client = fixture.connect();
       expect(client.greeting).to.deep.equal(welcome());
-      expect(ends.server.greeting).to.deep.equal(hello());
-      expect([client.events, ends.server.events]).to.deep.equal([['ready'], ['ready']]);
+      expect(fixture.server.greeting).to.deep.equal(hello());
+      expect([client.events, fixture.server.events]).to.deep.equal([['ready'], ['ready']]);
       expect(client.connection?.isOpen).to.equal(true);
     });
 
     it('delivers the code and details of a rejected hello to the connecting side', () => {
-      ends.judge = () => new ConcordError('WRONG_CLUSTER', 'this is another', { details: { cluster: 'other' } });
-      const client = ends.dialled();
+      fixture.judge = () => new ConcordError('WRONG_CLUSTER', 'this is another', { details: { cluster: 'other' } });
+      const client = fixture.connect();
       expect(client.events).to.deep.equal(['close']);
       expect(client.reason?.by).to.equal('them');
       expect(client.reason?.error).to.include({ code: 'WRONG_CLUSTER', message: 'this is another' });
       expect(client.reason?.error?.details).to.deep.equal({ cluster: 'other' });
-      expect(ends.server.events).to.deep.equal(['close']);
-      expect(ends.server.reason).to.deep.include({ by: 'us' });
+      expect(fixture.server.events).to.deep.equal(['close']);
+      expect(fixture.server.reason).to.deep.include({ by: 'us' });
     });
 
     it('rejects a connection whose first message is not a hello', () => {
-      const end = ends.raw();
+      const end = fixture.connectRaw();
       end.send(keepalive);
-      ends.env.settle();
-      expect(end.refusal).to.equal('HELLO_EXPECTED');
+      fixture.env.settle();
+      expect(end.rejectionCode).to.equal('HELLO_EXPECTED');
       expect(end.closed).to.equal(true);
-      expect(ends.server.events).to.deep.equal(['close']);
+      expect(fixture.server.events).to.deep.equal(['close']);
     });
 
     it('rejects a connection that sends no hello before the timeout', () => {
-      const end = ends.raw();
-      ends.env.pass(LIMITS.hello_ms_max - 1);
+      const end = fixture.connectRaw();
+      fixture.env.advance(LIMITS.hello_ms_max - 1);
       expect(end.closed).to.equal(false);
-      ends.env.pass(1);
-      expect(end.refusal).to.equal('HELLO_EXPECTED');
-      expect(ends.server.events).to.deep.equal(['close']);
+      fixture.env.advance(1);
+      expect(end.rejectionCode).to.equal('HELLO_EXPECTED');
+      expect(fixture.server.events).to.deep.equal(['close']);
     });
 
     it('cancels the hello timeout once the handshake has completed', () => {
-      const client = ends.dialled();
-      ends.env.pass(10 * LIMITS.hello_ms_max);
+      const client = fixture.connect();
+      fixture.env.advance(10 * LIMITS.hello_ms_max);
       expect(client.events).to.deep.equal(['ready']);
-      expect(ends.server.events).to.deep.equal(['ready']);
+      expect(fixture.server.events).to.deep.equal(['ready']);
     });
 
     it('rejects a hello of another protocol version with VERSION, whatever its other fields are', () => {
-      const end = ends.raw();
+      const end = fixture.connectRaw();
       end.send([MESSAGES.hello.number, 2, 'new things', {}]);
-      ends.env.settle();
-      expect(end.refusal).to.equal('VERSION');
+      fixture.env.settle();
+      expect(end.rejectionCode).to.equal('VERSION');
     });
 
     it('fails with VERSION if the welcome has another protocol version', () => {
-      ends.judge = () => welcome({ protocol: 2 });
-      const client = ends.dialled();
+      fixture.judge = () => welcome({ protocol: 2 });
+      const client = fixture.connect();
       expect(client.events).to.deep.equal(['close']);
       expect(client.reason?.error?.code).to.equal('VERSION');
-      expect(ends.server.reason?.error?.code).to.equal('VERSION');
+      expect(fixture.server.reason?.error?.code).to.equal('VERSION');
     });
 
     it('rejects a hello with an unknown role or malformed fields with BAD_MESSAGE', () => {
@@ -82,60 +82,60 @@ describe('connection', () => {
         messageToArray(hello()).slice(0, 5),
       ];
       for (const first of bad) {
-        const end = ends.raw();
+        const end = fixture.connectRaw();
         end.send(first);
-        ends.env.settle();
-        expect(end.refusal, JSON.stringify(first)).to.equal('BAD_MESSAGE');
+        fixture.env.settle();
+        expect(end.rejectionCode, JSON.stringify(first)).to.equal('BAD_MESSAGE');
         expect(end.closed).to.equal(true);
       }
     });
 
     it('rejects an oversized hello based on its length prefix alone', () => {
-      const end = ends.raw();
+      const end = fixture.connectRaw();
       end.socket.write(Buffer.from([0, 0, 0x10, 0x01]));
-      ends.env.settle();
-      expect(end.refusal).to.equal('BAD_FRAME');
+      fixture.env.settle();
+      expect(end.rejectionCode).to.equal('BAD_FRAME');
     });
 
     it('rejects a client that uses another protocol, such as HTTP, immediately', () => {
-      const end = ends.raw();
+      const end = fixture.connectRaw();
       end.socket.write(Buffer.from('GET / HTTP/1.1\r\n\r\n'));
-      ends.env.settle();
-      expect(end.refusal).to.equal('BAD_FRAME');
+      fixture.env.settle();
+      expect(end.rejectionCode).to.equal('BAD_FRAME');
       expect(end.closed).to.equal(true);
     });
 
     it('rejects a second hello with NOT_ALLOWED', () => {
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       end.send(hello());
-      ends.env.settle();
-      expect(end.refusal).to.equal('NOT_ALLOWED');
+      fixture.env.settle();
+      expect(end.rejectionCode).to.equal('NOT_ALLOWED');
     });
 
     it('accepts messages in the same write as the hello, even if they exceed the hello size limit', () => {
-      const end = ends.raw();
+      const end = fixture.connectRaw();
       end.send(hello(), { kind: 'command', correlation: 1, envelope: Buffer.alloc(50_000) }, keepalive);
-      ends.env.settle();
-      expect(ends.server.events).to.deep.equal(['ready', 'command', 'keepalive']);
+      fixture.env.settle();
+      expect(fixture.server.events).to.deep.equal(['ready', 'command', 'keepalive']);
     });
 
     it('fails with UNREACHABLE if the hello gets no response', () => {
-      ends.env.network.listen(
+      fixture.env.network.listen(
         'silent:1',
         () => ({ open() {}, data() {}, drain() {}, close() {} }),
         () => {},
       );
-      const client = new Owner();
-      dial(ends.env, 'silent:1', hello(), client);
-      ends.env.pass(LIMITS.hello_ms_max);
+      const client = new RecordingHandlers();
+      dial(fixture.env, 'silent:1', hello(), client);
+      fixture.env.advance(LIMITS.hello_ms_max);
       expect(client.events).to.deep.equal(['close']);
       expect(client.reason?.error?.code).to.equal('UNREACHABLE');
     });
 
     it('closes with a network reason if nothing listens at the address', () => {
-      const client = new Owner();
-      dial(ends.env, 'nobody:1', hello(), client);
-      ends.env.settle();
+      const client = new RecordingHandlers();
+      dial(fixture.env, 'nobody:1', hello(), client);
+      fixture.env.settle();
       expect(client.events).to.deep.equal(['close']);
       expect(client.reason).to.deep.include({ by: 'network', error: null });
     });

@@ -4,17 +4,17 @@ import { accept, dial } from '../../protocol/connection.js';
 import type { Listener } from '../../protocol/env.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { decodeMessage } from '../../protocol/wire.js';
-import { keepalive, Owner } from './connection-ends.js';
+import { keepalive, RecordingHandlers } from './connection-ends.js';
 import { hello, welcome } from './greetings.js';
 
 describe('connection over real TCP', () => {
   const env = realEnv();
   let address: string;
   let listener: Listener | null;
-  let server: Owner;
+  let server: RecordingHandlers;
 
   beforeEach(async () => {
-    server = new Owner();
+    server = new RecordingHandlers();
     await new Promise<void>((resolve, reject) => {
       env.network.listen(
         '127.0.0.1:0',
@@ -35,7 +35,7 @@ describe('connection over real TCP', () => {
   }
 
   it('delivers many messages of varying size in both directions, in order', async () => {
-    const client = new Owner();
+    const client = new RecordingHandlers();
     const connection = dial(env, address, hello(), client);
     await until(() => connection.isOpen);
     const sizes = [0, 1, 300, 70_000, 1_000_000];
@@ -73,7 +73,7 @@ describe('connection over real TCP', () => {
   });
 
   it('reports the close immediately when the other side destroys the connection', async () => {
-    const client = new Owner();
+    const client = new RecordingHandlers();
     const connection = dial(env, address, hello(), client);
     await until(() => server.connection !== undefined);
     server.connection?.destroy();

@@ -4,30 +4,30 @@ import fc from 'fast-check';
 import { encode } from '../../protocol/codec.js';
 import { FrameWriter } from '../../protocol/frame.js';
 import { MESSAGES, messageToArray } from '../../protocol/messages.js';
-import { answer, Ends, keepalive, Owner, vote } from './connection-ends.js';
+import { answer, ConnectionFixture, keepalive, RecordingHandlers, vote } from './connection-ends.js';
 import { hello } from './greetings.js';
 import { anyMessage } from './values.js';
 
 describe('connection', () => {
-  let ends: Ends;
+  let fixture: ConnectionFixture;
 
   beforeEach(() => {
-    ends = new Ends();
+    fixture = new ConnectionFixture();
   });
 
   describe('allowed messages per role', () => {
     it('delivers the messages that clients, nodes and peers are allowed to send', () => {
-      const client = ends.dialled();
+      const client = fixture.connect();
       client.connection?.send(keepalive);
-      ends.server.connection?.send(answer);
-      ends.env.settle();
-      expect([client.messages, ends.server.messages]).to.deep.equal([[answer], [keepalive]]);
-      const peer = ends.dialled('peer');
+      fixture.server.connection?.send(answer);
+      fixture.env.settle();
+      expect([client.messages, fixture.server.messages]).to.deep.equal([[answer], [keepalive]]);
+      const peer = fixture.connect('peer');
       peer.connection?.send(vote);
-      ends.server.connection?.send(vote);
-      ends.env.settle();
+      fixture.server.connection?.send(vote);
+      fixture.env.settle();
       expect(peer.messages).to.deep.equal([vote]);
-      expect(ends.server.messages).to.deep.equal([keepalive, vote]);
+      expect(fixture.server.messages).to.deep.equal([keepalive, vote]);
     });
 
     it("rejects a message that the sender's role must not send, without passing it to the handler", () => {
@@ -36,31 +36,31 @@ describe('connection', () => {
         fc.property(roles, anyMessage, (role, message) => {
           const { sender } = MESSAGES[message.kind];
           fc.pre(sender !== role && !['ping', 'pong', 'refused'].includes(message.kind));
-          ends.server.messages.length = 0;
-          const end = ends.raw(role);
+          fixture.server.messages.length = 0;
+          const end = fixture.connectRaw(role);
           end.send(message, keepalive);
-          ends.env.settle();
-          expect(end.refusal).to.equal('NOT_ALLOWED');
+          fixture.env.settle();
+          expect(end.rejectionCode).to.equal('NOT_ALLOWED');
           expect(end.closed).to.equal(true);
-          expect(ends.server.messages).to.deep.equal([]);
+          expect(fixture.server.messages).to.deep.equal([]);
         }),
       );
     });
 
     it('rejects a client-only message that a node sends to a client', () => {
-      const client = ends.dialled();
-      ends.server.connection?.send(keepalive);
-      ends.env.settle();
+      const client = fixture.connect();
+      fixture.server.connection?.send(keepalive);
+      fixture.env.settle();
       expect(client.events).to.deep.equal(['ready', 'close']);
-      expect(ends.server.reason?.by).to.equal('them');
-      expect(ends.server.reason?.error?.code).to.equal('NOT_ALLOWED');
+      expect(fixture.server.reason?.by).to.equal('them');
+      expect(fixture.server.reason?.error?.code).to.equal('NOT_ALLOWED');
     });
 
     it("responds to a ping automatically, and passes the pong to the sender's handler", () => {
-      const client = ends.dialled();
+      const client = fixture.connect();
       client.connection?.send({ kind: 'ping', correlation: 9 });
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([]);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([]);
       expect(client.messages).to.deep.equal([{ kind: 'pong', correlation: 9 }]);
     });
   });
@@ -70,21 +70,21 @@ describe('connection', () => {
       const garbage = fc.array(fc.uint8Array({ minLength: 1, maxLength: 40 }), { minLength: 1, maxLength: 5 });
       fc.assert(
         fc.property(garbage, fc.boolean(), fc.boolean(), (pieces, framed, greeted) => {
-          const owner = new Owner();
-          ends.server = owner;
-          const end = ends.raw(greeted ? 'client' : undefined);
+          const owner = new RecordingHandlers();
+          fixture.server = owner;
+          const end = fixture.connectRaw(greeted ? 'client' : undefined);
           for (const piece of pieces) {
-            const head = Buffer.from([0, 0, 0, piece.length]);
-            end.socket.write(framed ? Buffer.concat([head, Buffer.from(piece)]) : Buffer.from(piece));
+            const header = Buffer.from([0, 0, 0, piece.length]);
+            end.socket.write(framed ? Buffer.concat([header, Buffer.from(piece)]) : Buffer.from(piece));
           }
-          ends.env.settle();
+          fixture.env.settle();
           if (framed || owner.events.includes('close')) {
             expect(end.closed).to.equal(true);
             expect(owner.events.filter((event) => event === 'close')).to.have.length(1);
-            expect(['BAD_FRAME', 'FRAME_TOO_BIG', 'BAD_MESSAGE', 'HELLO_EXPECTED']).to.include(end.refusal);
+            expect(['BAD_FRAME', 'FRAME_TOO_BIG', 'BAD_MESSAGE', 'HELLO_EXPECTED']).to.include(end.rejectionCode);
           }
           end.socket.destroy();
-          ends.env.settle();
+          fixture.env.settle();
           expect(owner.events.at(-1)).to.equal('close');
           expect(owner.reasons).to.have.length(1);
         }),
@@ -93,44 +93,44 @@ describe('connection', () => {
     });
 
     it('decodes the same messages if the input arrives one byte at a time', () => {
-      const end = ends.raw();
+      const end = fixture.connectRaw();
       const writer = new FrameWriter();
       for (const message of [hello(), keepalive, keepalive]) writer.add(encode(messageToArray(message)));
       for (const byte of writer.take() ?? []) end.socket.write(Buffer.from([byte]));
-      ends.env.settle();
-      expect(ends.server.messages).to.deep.equal([keepalive, keepalive]);
+      fixture.env.settle();
+      expect(fixture.server.messages).to.deep.equal([keepalive, keepalive]);
     });
 
     it('ignores input that follows a rejected message', () => {
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       end.send(vote, keepalive, keepalive);
-      ends.env.settle();
-      expect(ends.server.events).to.deep.equal(['ready', 'close']);
+      fixture.env.settle();
+      expect(fixture.server.events).to.deep.equal(['ready', 'close']);
     });
 
     it('rejects a length prefix above the frame limit with FRAME_TOO_BIG', () => {
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       end.socket.write(Buffer.from([0, 0x10, 0, 1]));
-      ends.env.settle();
-      expect(end.refusal).to.equal('FRAME_TOO_BIG');
+      fixture.env.settle();
+      expect(end.rejectionCode).to.equal('FRAME_TOO_BIG');
     });
 
     it('rejects a frame of deeply nested arrays with BAD_MESSAGE', () => {
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       const bomb = Buffer.alloc(4 + (256 << 10), 0x9f);
       bomb.writeUInt32BE(256 << 10);
       end.socket.write(bomb);
-      ends.env.settle();
-      expect(end.refusal).to.equal('BAD_MESSAGE');
+      fixture.env.settle();
+      expect(end.rejectionCode).to.equal('BAD_MESSAGE');
     });
 
     it('propagates an exception thrown by the message handler', () => {
-      ends.server.onMessage = () => {
+      fixture.server.onMessage = () => {
         throw new TypeError('a bug in the handler');
       };
-      const end = ends.raw('client');
+      const end = fixture.connectRaw('client');
       end.send(keepalive);
-      expect(() => ends.env.settle()).to.throw(TypeError, 'a bug in the handler');
+      expect(() => fixture.env.settle()).to.throw(TypeError, 'a bug in the handler');
     });
   });
 });

@@ -21,26 +21,28 @@ describe('TLS credentials of a node', () => {
   it('accepts a certificate signed by a CA, and includes the root CA in the chain for clients to identify it', () => {
     const files = authority.issueNodeCertificate('concord.example');
     const other = authority.issueNodeCertificate('concord.example', { viaIntermediate: true });
-    const [one, two] = [files, other].map((some) => parseCredentials(some));
-    expect(one?.name).to.equal('concord.example');
-    expect(one?.rootId).to.deep.equal(two?.rootId);
-    expect(two?.chain.match(/BEGIN/g)).to.have.length(3);
-    expect((one?.expires_at ?? 0) - Date.now()).to.be.within(29 * 86_400_000, 30 * 86_400_000);
+    const [direct, viaIntermediate] = [files, other].map((pemFiles) => parseCredentials(pemFiles));
+    expect(direct?.name).to.equal('concord.example');
+    expect(direct?.rootId).to.deep.equal(viaIntermediate?.rootId);
+    expect(viaIntermediate?.chain.match(/BEGIN/g)).to.have.length(3);
+    expect((direct?.expires_at ?? 0) - Date.now()).to.be.within(29 * 86_400_000, 30 * 86_400_000);
   });
 
   it('rejects a certificate, key and CA that do not match, and reports the reason', () => {
     const files = authority.issueNodeCertificate('a.example');
     const other = createSelfSigned('a.example');
-    const wrong = (change: Partial<typeof files>, name?: string) => () =>
+    const loadWith = (change: Partial<typeof files>, name?: string) => () =>
       parseCredentials({ ...files, ...change }, name);
-    expect(wrong({ key: other.key })).to.throw('key does not match cert');
-    expect(wrong({ ca: other.ca })).to.throw('cert is not signed by a CA in the ca file');
-    expect(wrong({}, 'b.example')).to.throw('cert is not valid for b.example: it was issued for DNS:a.example');
-    expect(wrong({ cert: 'nothing' })).to.throw('cert has no certificate');
-    expect(wrong({ key: 'nothing' })).to.throw('key cannot be read');
-    expect(wrong(authority.issueNodeCertificate('a.example', { purposes: 'serverAuth' }))).to.throw(
+    expect(loadWith({ key: other.key })).to.throw('key does not match cert');
+    expect(loadWith({ ca: other.ca })).to.throw('cert is not signed by a CA in the ca file');
+    expect(loadWith({}, 'b.example')).to.throw('cert is not valid for b.example: it was issued for DNS:a.example');
+    expect(loadWith({ cert: 'nothing' })).to.throw('cert has no certificate');
+    expect(loadWith({ key: 'nothing' })).to.throw('key cannot be read');
+    expect(loadWith(authority.issueNodeCertificate('a.example', { purposes: 'serverAuth' }))).to.throw(
       'not valid for clients',
     );
-    expect(wrong(authority.issueNodeCertificate('*.example'), 'a.example')).to.throw('cert is not valid for a.example');
+    expect(loadWith(authority.issueNodeCertificate('*.example'), 'a.example')).to.throw(
+      'cert is not valid for a.example',
+    );
   });
 });

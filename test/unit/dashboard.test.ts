@@ -9,36 +9,36 @@ import { type LogLine, parseLogLine, tailLog } from '../../tui/dashboard/log-tai
 import { LogView } from '../../tui/dashboard/log-view.js';
 import { formatBars } from '../../tui/dashboard/picture.js';
 
-const line = (node: string, level: number, msg: string) =>
+const logLine = (node: string, level: number, msg: string) =>
   JSON.stringify({ level, time: '2026-12-21T10:00:01.000Z', node, msg });
 
 describe('dashboard latencies', () => {
-  const told = (sum: number, count: number) =>
+  const sample = (sum: number, count: number) =>
     new Map([
       [
         'n1',
         [['concord_command_seconds_sum', {}, sum] as const, ['concord_command_seconds_count', {}, count] as const],
       ],
     ]);
-  const last = (latencies: MeanLatencies) => latencies.series.get('n1')?.at(-1);
+  const latestLatency = (latencies: MeanLatencies) => latencies.series.get('n1')?.at(-1);
 
   it('reports the mean latency of the commands completed since the previous sample', () => {
     const latencies = new MeanLatencies();
-    latencies.addSample(told(1, 100));
-    expect(last(latencies), 'the first sample has no baseline').to.equal(null);
-    latencies.addSample(told(1.02, 110));
-    expect(last(latencies)).to.be.closeTo(2, 1e-9);
-    latencies.addSample(told(1.02, 110));
-    expect(last(latencies), 'no commands since the previous sample').to.equal(null);
+    latencies.addSample(sample(1, 100));
+    expect(latestLatency(latencies), 'the first sample has no baseline').to.equal(null);
+    latencies.addSample(sample(1.02, 110));
+    expect(latestLatency(latencies)).to.be.closeTo(2, 1e-9);
+    latencies.addSample(sample(1.02, 110));
+    expect(latestLatency(latencies), 'no commands since the previous sample').to.equal(null);
   });
 
   it("resets after a node restarts, and drops a node that has been absent for the chart's whole time window", () => {
     const latencies = new MeanLatencies();
-    latencies.addSample(told(9, 900));
-    latencies.addSample(told(0.1, 10));
-    expect(last(latencies)).to.equal(null);
-    latencies.addSample(told(0.2, 20));
-    expect(last(latencies)).to.be.closeTo(10, 1e-9);
+    latencies.addSample(sample(9, 900));
+    latencies.addSample(sample(0.1, 10));
+    expect(latestLatency(latencies)).to.equal(null);
+    latencies.addSample(sample(0.2, 20));
+    expect(latestLatency(latencies)).to.be.closeTo(10, 1e-9);
     for (let second = 0; second < CHART_SECONDS; second++) latencies.addSample(new Map());
     expect(latencies.series.size).to.equal(0);
   });
@@ -89,8 +89,8 @@ describe('dashboard logs', () => {
       ['n2', 40, 'b'],
       ['n2', 30, 'c'],
     ] as const) {
-      const read = parseLogLine(line(node, level, msg), node);
-      if (read !== null) view.add(read);
+      const parsed = parseLogLine(logLine(node, level, msg), node);
+      if (parsed !== null) view.add(parsed);
     }
     expect(view.lines()).to.deep.equal(['10:00:01 n1 a', '10:00:01 n2 warning b', '10:00:01 n2 c']);
     view.cycleLevel();
@@ -117,33 +117,33 @@ describe('dashboard logs', () => {
   });
 
   it('tails a log file from near its end, and skips lines if the node writes too fast', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-tail-'));
-    const path = join(folder, 'node.log');
-    const ended = new AbortController();
+    const directory = mkdtempSync(join(tmpdir(), 'concord-tail-'));
+    const path = join(directory, 'node.log');
+    const controller = new AbortController();
     const lines: LogLine[] = [];
     let skipped = 0;
-    writeFileSync(path, `${line('n1', 30, 'old')}\n`);
-    const following = tailLog(
+    writeFileSync(path, `${logLine('n1', 30, 'old')}\n`);
+    const tailing = tailLog(
       path,
       'n1',
-      ended.signal,
-      (one) => lines.push(one),
+      controller.signal,
+      (entry) => lines.push(entry),
       (bytes) => {
         skipped += bytes;
       },
     );
-    const heard = async (text: string) => {
+    const waitForLine = async (text: string) => {
       while (lines.at(-1)?.text !== text) await sleep(20);
     };
-    await heard('old');
-    appendFileSync(path, `${line('n1', 30, 'new')}\n`);
-    await heard('new');
-    const flood = `${line('n1', 30, 'x'.repeat(200))}\n`;
-    appendFileSync(path, `${flood.repeat(5000)}${line('n1', 30, 'last')}\n`);
-    await heard('last');
-    ended.abort();
-    await following;
-    rmSync(folder, { recursive: true });
+    await waitForLine('old');
+    appendFileSync(path, `${logLine('n1', 30, 'new')}\n`);
+    await waitForLine('new');
+    const flood = `${logLine('n1', 30, 'x'.repeat(200))}\n`;
+    appendFileSync(path, `${flood.repeat(5000)}${logLine('n1', 30, 'last')}\n`);
+    await waitForLine('last');
+    controller.abort();
+    await tailing;
+    rmSync(directory, { recursive: true });
     expect(skipped).to.be.above(0);
     expect(lines.length).to.be.below(5000);
   });

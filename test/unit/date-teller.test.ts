@@ -7,43 +7,46 @@ import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 const NOON = 1_700_000_000_000;
 
 describe('timestamp proposer', () => {
-  let teller: TimestampProposer;
-  const look = (wall: number, spread = 0) => teller.sample(1, { wall, spread, time: 0 }, 0);
+  let proposer: TimestampProposer;
+  const observe = (wall: number, spread = 0) => proposer.sample(1, { wall, spread, time: 0 }, 0);
 
   beforeEach(() => {
-    teller = new TimestampProposer();
+    proposer = new TimestampProposer();
   });
 
   it('detects a clock step if the clocks jump forward by a second', () => {
-    look(NOON);
-    look(NOON + 1000);
-    expect(teller.hasJumped).to.equal(true);
+    observe(NOON);
+    observe(NOON + 1000);
+    expect(proposer.hasJumped).to.equal(true);
   });
 
   it('detects no clock step if the time moves within the uncertainty range', () => {
-    look(NOON - 50_000, 50_000);
-    look(NOON);
-    expect(teller.hasJumped).to.equal(false);
+    observe(NOON - 50_000, 50_000);
+    observe(NOON);
+    expect(proposer.hasJumped).to.equal(false);
   });
 
   it('requests an entry before the next batch if only the clock uncertainty has changed', () => {
-    teller.onProposed(look(NOON));
-    expect([teller.isEntryNeeded(look(NOON)), teller.isEntryNeeded(look(NOON, 2000))]).to.deep.equal([false, true]);
+    proposer.onProposed(observe(NOON));
+    expect([proposer.isEntryNeeded(observe(NOON)), proposer.isEntryNeeded(observe(NOON, 2000))]).to.deep.equal([
+      false,
+      true,
+    ]);
   });
 
   it('requests an immediate entry only if the clock uncertainty is smaller than the logged uncertainty', () => {
-    look(NOON, 5000);
-    expect([0, 5000, 50_000].map((logged) => teller.isUrgent(logged))).to.deep.equal([false, false, true]);
+    observe(NOON, 5000);
+    expect([0, 5000, 50_000].map((logged) => proposer.isUrgent(logged))).to.deep.equal([false, false, true]);
   });
 
   it('keeps the last clock uncertainty while the clocks disagree', () => {
-    look(NOON, 5000);
-    expect(look(0)).to.deep.equal({ wall: NOON, spread: 5000, time: 0 });
+    observe(NOON, 5000);
+    expect(observe(0)).to.deep.equal({ wall: NOON, spread: 5000, time: 0 });
   });
 
   it('logs a time with an uncertainty as unknown until all members support entry version 4', () => {
-    const told = look(NOON, 5000);
-    expect([RULES_V3, RULES_V4].map((version) => decodeEntry(teller.encodeEntry(told, version)))).to.deep.equal([
+    const reading = observe(NOON, 5000);
+    expect([RULES_V3, RULES_V4].map((version) => decodeEntry(proposer.encodeEntry(reading, version)))).to.deep.equal([
       { kind: 'date', wall: 0, isClockReset: false },
       { kind: 'date', wall: NOON, isClockReset: false, spread: 5000 },
     ]);

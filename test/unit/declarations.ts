@@ -29,16 +29,16 @@ const RE_EXPORT = /^export (?:type )?(?:\*|\{(.*)\}) from '(.*)\.js';$/;
 /** All exports of a `.d.ts` file, including those that it re-exports. @throws Error for syntax that it cannot read */
 export function readExports(file: string): Export[] {
   return splitBlocks(readFileSync(file, 'utf8').split('\n')).flatMap((block) => {
-    const [head = ''] = block.lines;
-    if (!head.startsWith('export ') || head === 'export {};') return [];
-    const [, list, from] = RE_EXPORT.exec(head) ?? [];
+    const [firstLine = ''] = block.lines;
+    if (!firstLine.startsWith('export ') || firstLine === 'export {};') return [];
+    const [, list, from] = RE_EXPORT.exec(firstLine) ?? [];
     if (from === undefined) return [{ ...parseBlock(block, TOP_LEVEL_NAME), file }];
     const all = readExports(join(dirname(file), `${from}.d.ts`));
     if (list === undefined) return all;
     return list.split(',').map((item) => {
-      const found = all.find(({ name }) => name === item.trim().replace(/^type /, ''));
-      if (found === undefined) throw new Error(`${file}: cannot resolve the export ${item.trim()}`);
-      return found;
+      const declaration = all.find(({ name }) => name === item.trim().replace(/^type /, ''));
+      if (declaration === undefined) throw new Error(`${file}: cannot resolve the export ${item.trim()}`);
+      return declaration;
     });
   });
 }
@@ -57,8 +57,8 @@ function splitBlocks(lines: readonly string[]): Block[] {
     else if (line.startsWith(' *')) comment.push(line);
     else if (/^[ }]/.test(line)) blocks.at(-1)?.lines.push(line);
     else if (line !== '') {
-      const doc = comment.map((one) => one.replace(/\*\/$/, '').replace(/^(\/\*\*| \*)/, '')).join(' ');
-      blocks.push({ doc: collapse(doc), lines: [line] });
+      const doc = comment.map((commentLine) => commentLine.replace(/\*\/$/, '').replace(/^(\/\*\*| \*)/, '')).join(' ');
+      blocks.push({ doc: collapseWhitespace(doc), lines: [line] });
       comment = [];
     }
   }
@@ -66,16 +66,16 @@ function splitBlocks(lines: readonly string[]): Block[] {
 }
 
 function parseBlock({ doc, lines }: Block, namePattern: RegExp): Declaration {
-  const [head = ''] = lines;
-  const [, name] = namePattern.exec(head) ?? [];
-  if (name === undefined) throw new Error(`cannot parse the declaration ${head}`);
+  const [firstLine = ''] = lines;
+  const [, name] = namePattern.exec(firstLine) ?? [];
+  if (name === undefined) throw new Error(`cannot parse the declaration ${firstLine}`);
   const nested = lines.filter((line) => line.startsWith(INDENT)).map((line) => line.slice(INDENT.length));
-  const signature = collapse(lines.join(' ').replace(/\/\*\*.*?\*\//g, ''))
+  const signature = collapseWhitespace(lines.join(' ').replace(/\/\*\*.*?\*\//g, ''))
     .replace(/^export (declare )?|readonly (?=\w+\??:)|;(?= \}|$)/g, '')
     .replaceAll('"', "'");
   return { name, signature, doc, members: splitBlocks(nested).map((block) => parseBlock(block, MEMBER_NAME)) };
 }
 
-function collapse(text: string): string {
+function collapseWhitespace(text: string): string {
   return text.replace(/\s+/g, ' ').trim();
 }

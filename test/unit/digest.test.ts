@@ -10,21 +10,21 @@ import { Tables } from '../../node/services/tables.js';
 import { forEachPackedRow } from '../../node/world/packed-rows.js';
 import { encode } from '../../protocol/codec.js';
 import type { ErrorCode } from '../../protocol/errors.js';
-import { Replica, valueBytes } from './replica.js';
+import { encodedValue, TestReplica } from './replica.js';
 
 /** The rows that a state store would have after each cut. */
-class Store {
+class FakeStateStore {
   readonly tables = new Tables();
   readonly rows = new Map<string, Buffer>();
 
   checkpoint(): void {
-    const cut = this.tables.beginCheckpoint();
-    for (let packed = cut.next(1 << 20); packed !== null; packed = cut.next(1 << 20))
+    const view = this.tables.beginCheckpoint();
+    for (let packed = view.next(1 << 20); packed !== null; packed = view.next(1 << 20))
       forEachPackedRow(packed, (key, value) => {
         if (value === null) this.rows.delete(key.toString('hex'));
         else this.rows.set(key.toString('hex'), Buffer.from(value));
       });
-    cut.onFlushed();
+    view.onFlushed();
   }
 
   digest(): TableHashes {
@@ -37,33 +37,33 @@ class Store {
 
 describe('state digest', () => {
   /** Enqueues the values and takes the first two. */
-  function storeOf(values: readonly number[], { checkpoints = false, visibility_ms = 1000 } = {}): Store {
-    const store = new Store();
-    const shard = new Replica(createShardMachine('s0', store.tables));
+  function buildStore(values: readonly number[], { checkpoints = false, visibility_ms = 1000 } = {}): FakeStateStore {
+    const store = new FakeStateStore();
+    const shard = new TestReplica(createShardMachine('s0', store.tables));
     for (const [i, value] of values.entries()) {
-      shard.run(1, i + 1, 'queue.enqueue', [valueBytes(value)]);
+      shard.run(1, i + 1, 'queue.enqueue', [encodedValue(value)]);
       if (checkpoints) store.checkpoint();
     }
     shard.run(1, values.length + 1, 'queue.dequeue', [0]);
     shard.run(1, values.length + 2, 'queue.consume', [1, 0, visibility_ms, false]);
     return store;
   }
-  const messagesIn = (store: Store) => new Map(store.digest()).get('messages');
+  const messagesHashOf = (store: FakeStateStore) => new Map(store.digest()).get('messages');
 
   it('is equal for equal states, even if checkpoints at different times stored different rows', () => {
-    const [once, often] = [storeOf([1, 2, 3, 4]), storeOf([1, 2, 3, 4], { checkpoints: true })];
+    const [once, often] = [buildStore([1, 2, 3, 4]), buildStore([1, 2, 3, 4], { checkpoints: true })];
     expect(often.digest()).to.deep.equal(once.digest());
     expect(often.rows).not.to.deep.equal(once.rows);
   });
 
   it('differs if a message has a different body or visibility deadline', () => {
-    const others = [storeOf([1, 2, 3, 5]), storeOf([1, 2, 3, 4], { visibility_ms: 2000 })];
-    for (const other of others) expect(messagesIn(other)).not.to.equal(messagesIn(storeOf([1, 2, 3, 4])));
+    const others = [buildStore([1, 2, 3, 5]), buildStore([1, 2, 3, 4], { visibility_ms: 2000 })];
+    for (const other of others) expect(messagesHashOf(other)).not.to.equal(messagesHashOf(buildStore([1, 2, 3, 4])));
   });
 
   it('depends on the code of a cached error response, but not on its message', () => {
     const digestWith = (code: ErrorCode, message: string) => {
-      const store = new Store();
+      const store = new FakeStateStore();
       const lanes = new Lanes(store.tables);
       const lane = lanes.create(1);
       lanes.cacheResponse(lane, rejection(code, message));

@@ -18,42 +18,42 @@ import { DirectFile } from '../../node/world/direct-file.js';
 import { realFileSystem } from '../../node/world/real-files.js';
 import type { Callback, File } from '../../node/world/world.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { call } from './files-compliance.js';
+import { toPromise } from './files-compliance.js';
 
 const SECTOR = Buffer.alloc(512, 'a');
 
 describe('direct I/O file', () => {
   let calls: string[];
   /** Ends the direct write that is under way. */
-  let end: Callback;
+  let completeDirectWrite: Callback;
   let file: DirectFile;
   const write = (data = SECTOR) => file.write(0, data, (error) => calls.push(`done ${error?.code ?? 'ok'}`));
-  const failure = (code: string) => Object.assign(new Error(code), { code });
+  const systemError = (code: string) => Object.assign(new Error(code), { code });
 
-  function way(name: string): File {
-    const note = (what: string, done: Callback<never>) => {
-      calls.push(`${name} ${what}`);
-      if (name === 'direct' && what === 'write') end = done as Callback;
+  function fakeFile(name: string): File {
+    const record = (operation: string, done: Callback<never>) => {
+      calls.push(`${name} ${operation}`);
+      if (name === 'direct' && operation === 'write') completeDirectWrite = done as Callback;
       else done(null, undefined as never);
     };
     return {
-      size: (done) => note('size', done),
-      read: (_offset, _length, done) => note('read', done),
-      write: (_offset, _data, done) => note('write', done),
-      sync: (done) => note('sync', done),
-      close: (done) => note('close', done),
+      size: (done) => record('size', done),
+      read: (_offset, _length, done) => record('read', done),
+      write: (_offset, _data, done) => record('write', done),
+      sync: (done) => record('sync', done),
+      close: (done) => record('close', done),
     };
   }
 
   beforeEach(() => {
     calls = [];
-    file = new DirectFile(way('cached'), way('direct'));
+    file = new DirectFile(fakeFile('cached'), fakeFile('direct'));
   });
 
   it('uses direct I/O for consecutive sector-aligned writes', () => {
     for (let i = 0; i < 5; i++) {
       write();
-      end(null);
+      completeDirectWrite(null);
     }
     expect(calls).to.deep.equal(Array.from({ length: 5 }, () => ['direct write', 'done ok']).flat());
   });
@@ -62,21 +62,21 @@ describe('direct I/O file', () => {
     write();
     file.read(0, 1, () => {});
     expect(calls).to.deep.equal(['direct write']);
-    end(null);
+    completeDirectWrite(null);
     write();
     expect(calls).to.deep.equal(['direct write', 'cached read', 'done ok', 'cached write', 'done ok']);
   });
 
   it('falls back to the page cache if a direct write fails with EINVAL because the disk has larger sectors', () => {
     write();
-    end(failure('EINVAL'));
+    completeDirectWrite(systemError('EINVAL'));
     write();
     expect(calls).to.deep.equal(['direct write', 'cached write', 'done ok', 'cached write', 'done ok']);
   });
 
   it('reports an EIO from a direct write without retrying through the page cache', () => {
     write();
-    end(failure('EIO'));
+    completeDirectWrite(systemError('EIO'));
     expect(calls).to.deep.equal(['direct write', 'done EIO']);
   });
 
@@ -91,24 +91,24 @@ describe('direct I/O file', () => {
   });
 
   it('stores aligned and unaligned writes correctly on a real disk, before and after a read', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-direct-'));
+    const directory = mkdtempSync(join(tmpdir(), 'concord-direct-'));
     try {
       for (const second of [Buffer.alloc(1024, 'b'), Buffer.from('odd')]) {
-        const path = join(folder, `${second.length}`);
-        const real = await call<File>((done) =>
+        const path = join(directory, `${second.length}`);
+        const real = await toPromise<File>((done) =>
           realFileSystem.open(path, { exclusive: true, durable: true, direct: true }, done),
         );
-        await call<void>((done) => real.write(0, SECTOR, done));
-        await call<void>((done) => real.write(512, second, done));
-        expect(await call<Buffer>((done) => real.read(500, 2000, done))).to.deep.equal(
+        await toPromise<void>((done) => real.write(0, SECTOR, done));
+        await toPromise<void>((done) => real.write(512, second, done));
+        expect(await toPromise<Buffer>((done) => real.read(500, 2000, done))).to.deep.equal(
           Buffer.concat([SECTOR.subarray(500), second]),
         );
-        await call<void>((done) => real.write(512 + second.length, SECTOR, done));
-        await call<void>((done) => real.close(done));
+        await toPromise<void>((done) => real.write(512 + second.length, SECTOR, done));
+        await toPromise<void>((done) => real.close(done));
         expect(readFileSync(path)).to.deep.equal(Buffer.concat([SECTOR, second, SECTOR]));
       }
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
   });
 });
@@ -131,7 +131,7 @@ if (process.platform === 'linux')
       return descriptors.map((fd) => Number.parseInt(/^flags:\s+(\d+)/m.exec(info(fd))?.[1] ?? '', 8));
     }
 
-    function takesDirectWrites(path: string): boolean {
+    function supportsDirectWrites(path: string): boolean {
       try {
         closeSync(openSync(path, constants.O_WRONLY | constants.O_DIRECT));
         return true;
@@ -141,17 +141,20 @@ if (process.platform === 'linux')
     }
 
     it('is opened with O_DIRECT if the file system supports it, and always with O_DSYNC', async () => {
-      const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
+      const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
       try {
-        const options = { files: realFileSystem, scheduler: realEnv().scheduler, directory: folder, id: 1, size: 4096 };
-        const { path, file } = (await call<Segment | null>((done) => createSegment(options, done))) as Segment;
+        const options = { files: realFileSystem, scheduler: realEnv().scheduler, directory, id: 1, size: 4096 };
+        const { path, file } = (await toPromise<Segment | null>((done) => createSegment(options, done))) as Segment;
         const flags = flagsOf(path);
-        await call<void>((done) => file.close(done));
-        const has = (flag: number) => flags.filter((all) => (all & flag) === flag).length;
-        const direct = Number(takesDirectWrites(path));
-        expect([has(constants.O_DIRECT), has(constants.O_DSYNC)]).to.deep.equal([direct, 1 + direct]);
+        await toPromise<void>((done) => file.close(done));
+        const countWithFlag = (flag: number) => flags.filter((all) => (all & flag) === flag).length;
+        const direct = Number(supportsDirectWrites(path));
+        expect([countWithFlag(constants.O_DIRECT), countWithFlag(constants.O_DSYNC)]).to.deep.equal([
+          direct,
+          1 + direct,
+        ]);
       } finally {
-        rmSync(folder, { recursive: true });
+        rmSync(directory, { recursive: true });
       }
     });
   });

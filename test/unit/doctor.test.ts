@@ -17,7 +17,7 @@ const NOW = Date.UTC(2030, 0, 1);
 
 const disk = { directory: '/data', free: 50 * GIB, total: 100 * GIB, kind: 'local', syncs_ms: [1, 2, 90] } as const;
 const node = { id: 'n1', isResponding: true, portErrors: [], openFileLimit: 65_536 };
-const WELL: MachineFacts = {
+const HEALTHY_MACHINE: MachineFacts = {
   configPath: '/etc/concord/node.yaml',
   configError: '',
   nodes: [node],
@@ -29,7 +29,7 @@ const WELL: MachineFacts = {
 };
 
 /** `severity: what` of the only finding, which has to have a mend. */
-function only(findings: readonly DoctorFinding[]): string {
+function singleFinding(findings: readonly DoctorFinding[]): string {
   expect(findings).to.have.length(1);
   const [{ severity, what, mend } = { severity: '', what: '', mend: '' }] = findings;
   expect(mend).to.not.equal('');
@@ -38,9 +38,9 @@ function only(findings: readonly DoctorFinding[]): string {
 
 describe('concord doctor', () => {
   it('reports nothing for a healthy machine, even if some facts are unknown', () => {
-    expect(diagnoseMachine(WELL, NOW)).to.deep.equal([]);
+    expect(diagnoseMachine(HEALTHY_MACHINE, NOW)).to.deep.equal([]);
     const unknown = {
-      ...WELL,
+      ...HEALTHY_MACHINE,
       disk: null,
       isClockSynced: null,
       certificateExpiresAt: null,
@@ -50,7 +50,7 @@ describe('concord doctor', () => {
   });
 
   const stopped = { ...node, isResponding: false };
-  const wrong: Readonly<Record<string, [Partial<MachineFacts>, string]>> = {
+  const problemCases: Readonly<Record<string, [Partial<MachineFacts>, string]>> = {
     settings: [{ configError: 'heartbeat_ms has to be smaller' }, 'error: heartbeat_ms has to be smaller'],
     'a port in use': [
       { nodes: [{ ...stopped, portErrors: ['7101 is taken'] }], certificateExpiresAt: null },
@@ -87,9 +87,9 @@ describe('concord doctor', () => {
       'error: the certificate expired on 2029-12-31: new connections fail',
     ],
   };
-  for (const [what, [facts, told]] of Object.entries(wrong))
+  for (const [what, [facts, expected]] of Object.entries(problemCases))
     it(`reports one finding with a remedy for ${what}`, () => {
-      expect(only(diagnoseMachine({ ...WELL, ...facts }, NOW))).to.equal(told);
+      expect(singleFinding(diagnoseMachine({ ...HEALTHY_MACHINE, ...facts }, NOW))).to.equal(expected);
     });
 
   it('measures a disk without leaving files behind', () => {
@@ -119,17 +119,17 @@ describe('concord doctor', () => {
     });
 
     /** What is wrong with one that has these settings besides its name and its place. */
-    const findingsOf = async (more: string) => {
+    const inspectNode = async (extra: string) => {
       const file = join(folder, 'node.yaml');
       const { port } = server.address() as AddressInfo;
-      const own = `version: 1\nid: n1\nlisten: 127.0.0.1:${port}\ndata: ${folder}/data\npeers: {n1: "127.0.0.1:${port}"}\n`;
-      writeFileSync(file, own + more);
+      const baseConfig = `version: 1\nid: n1\nlisten: 127.0.0.1:${port}\ndata: ${folder}/data\npeers: {n1: "127.0.0.1:${port}"}\n`;
+      writeFileSync(file, baseConfig + extra);
       const { nodes, configError, settings } = await inspectOwnMachine(file, new Map());
       return { nodes, unfit: configError, settings };
     };
 
     it("reports invalid settings using the node's own validation", async () => {
-      const { unfit, nodes } = await findingsOf('heartbeat_ms: 900\n');
+      const { unfit, nodes } = await inspectNode('heartbeat_ms: 900\n');
       expect(unfit).to.match(/heartbeat_ms must be at most a third of election_ms/);
       expect(nodes).to.deep.equal([{ id: 'n1', isResponding: false, portErrors: [], openFileLimit: null }]);
     });
@@ -146,7 +146,7 @@ describe('concord doctor', () => {
     });
 
     it('reports a port that is in use if the node does not respond', async () => {
-      const { unfit, nodes, settings } = await findingsOf('log_budget: 100000000\n');
+      const { unfit, nodes, settings } = await inspectNode('log_budget: 100000000\n');
       expect(unfit).to.equal('');
       expect(nodes[0]?.portErrors).to.have.length(1);
       expect(nodes[0]?.portErrors[0]).to.match(/^Port \d+, which n1 needs, is in use by /);
@@ -157,11 +157,11 @@ describe('concord doctor', () => {
   describe('cluster checks', () => {
     const members = ['n1', 'n2', 'n3'];
     const connected = members.map((id) => ({ id, address: '', connected: true, leaving: false }));
-    const stateOf = (id: string, more: Partial<NodeState>) =>
+    const stateOf = (id: string, extra: Partial<NodeState>) =>
       nodeState(id, {
         members: connected,
         groups: { c: groupState({ role: id === 'n1' ? 'leader' : 'follower', leader: 'n1', voters: members }) },
-        ...more,
+        ...extra,
       });
     /** The members in these `states`; null: it does not answer. */
     const found = (...states: (Partial<NodeState> | null)[]): ClusterStatus => ({
@@ -178,19 +178,19 @@ describe('concord doctor', () => {
     });
 
     it('gives a remedy for each `health` finding, and reports a lost quorum as an error and a risk as a warning', () => {
-      const one = diagnoseCluster(found({}, {}, null), new Map());
-      expect(one.map(({ severity }) => severity)).to.deep.equal(['warning', 'warning']);
-      const two = diagnoseCluster(found({}, null, null), new Map());
-      expect(two.map(({ severity }) => severity)).to.deep.equal(['warning', 'warning', 'error']);
-      for (const { mend } of [...one, ...two]) expect(mend).to.not.equal('');
+      const oneDown = diagnoseCluster(found({}, {}, null), new Map());
+      expect(oneDown.map(({ severity }) => severity)).to.deep.equal(['warning', 'warning']);
+      const twoDown = diagnoseCluster(found({}, null, null), new Map());
+      expect(twoDown.map(({ severity }) => severity)).to.deep.equal(['warning', 'warning', 'error']);
+      for (const { mend } of [...oneDown, ...twoDown]) expect(mend).to.not.equal('');
     });
 
     it('reports mixed versions and slow disks', () => {
       const versions = found({ version: '1' }, { version: '2' }, { version: '1' });
-      expect(only(diagnoseCluster(versions, new Map()))).to.equal(
+      expect(singleFinding(diagnoseCluster(versions, new Map()))).to.equal(
         'warning: members run different versions: n1 n3 1, n2 2',
       );
-      expect(only(diagnoseCluster(found(), new Map([['n2', 0.25]])))).to.equal(
+      expect(singleFinding(diagnoseCluster(found(), new Map([['n2', 0.25]])))).to.equal(
         'warning: slow disk on n2: p99 fsync latency is at least 250ms',
       );
     });

@@ -8,9 +8,9 @@ import type { RegisterInput, RegisterOutput } from '../simulation/history/regist
 import type { SetInput, SetOutput } from '../simulation/history/set.js';
 
 /** How the words in a bracket are meant. */
-interface Language<I, O> {
-  input(words: readonly string[]): I;
-  output(words: readonly string[], input: I): O;
+interface OperationSyntax<I, O> {
+  input(tokens: readonly string[]): I;
+  output(tokens: readonly string[], input: I): O;
 }
 
 /**
@@ -22,23 +22,26 @@ interface Language<I, O> {
  * After `=` comes the answer; `?` is an operation of which nothing more was heard, `!` one that was refused. Of what
  * happens in the same column, calls come first. After the client's name may come that of the object, else it is "it".
  */
-function drawn<I, O>({ input, output }: Language<I, O>, picture: string): readonly HistoryOperation<I, O>[] {
+function parseDiagram<I, O>(
+  { input, output }: OperationSyntax<I, O>,
+  diagram: string,
+): readonly HistoryOperation<I, O>[] {
   const recorder = new HistoryRecorder<I, O>();
   const events: { at: number; call: boolean; happen: () => void }[] = [];
-  for (const line of picture.split('\n')) {
+  for (const line of diagram.split('\n')) {
     const [client = '', object = 'it'] = (line.trim().split(' ')[0] ?? '').split('@');
     for (const { 0: bracket, 1: text = '', index: at } of line.matchAll(/\[([^\]]*)\]/g)) {
-      const [asked = '', sign = '', told = ''] = text.split(/([=?!])/);
-      const what = input(words(asked));
+      const [requestText = '', sign = '', responseText = ''] = text.split(/([=?!])/);
+      const request = input(words(requestText));
       const end = at + bracket.length - 1;
       let handle = 0;
       const finish = () => {
-        if (sign === '=') recorder.ok(handle, output(words(told), what), end);
+        if (sign === '=') recorder.ok(handle, output(words(responseText), request), end);
         else if (sign === '!') recorder.rejected(handle, end);
         else recorder.unknown(handle);
       };
       const begin = () => {
-        handle = recorder.call(client, object, what, at);
+        handle = recorder.call(client, object, request, at);
       };
       events.push({ at, call: true, happen: begin }, { at: end, call: false, happen: finish });
     }
@@ -49,12 +52,12 @@ function drawn<I, O>({ input, output }: Language<I, O>, picture: string): readon
 }
 
 function words(text: string): string[] {
-  return text.split(' ').filter((word) => word !== '');
+  return text.split(' ').filter((token) => token !== '');
 }
 
 /** `enqueue a = 1`, `dequeue = 1 a`, `dequeue = empty`, `size = 1`. */
-export function queueHistory(picture: string): readonly HistoryOperation<QueueInput, QueueOutput>[] {
-  return drawn<QueueInput, QueueOutput>(
+export function queueHistory(diagram: string): readonly HistoryOperation<QueueInput, QueueOutput>[] {
+  return parseDiagram<QueueInput, QueueOutput>(
     {
       input: ([op, body = '']) => (op === 'enqueue' ? { op, body } : { op: op === 'size' ? op : 'dequeue' }),
       output: ([first, body = ''], { op }) => {
@@ -62,76 +65,76 @@ export function queueHistory(picture: string): readonly HistoryOperation<QueueIn
         return op === 'dequeue' ? { id: Number(first), body } : Number(first);
       },
     },
-    picture,
+    diagram,
   );
 }
 
 /** `read = a`, `read = nothing`, `write a =`, `cas a b = true`. */
-export function registerHistory(picture: string): readonly HistoryOperation<RegisterInput, RegisterOutput>[] {
-  const value = (word = '') => (word === 'nothing' ? null : word);
-  return drawn<RegisterInput, RegisterOutput>(
+export function registerHistory(diagram: string): readonly HistoryOperation<RegisterInput, RegisterOutput>[] {
+  const value = (token = '') => (token === 'nothing' ? null : token);
+  return parseDiagram<RegisterInput, RegisterOutput>(
     {
       input: ([op, first, second = '']) => {
         if (op === 'write') return { op, value: value(first) };
         return op === 'cas' ? { op, expected: value(first), value: second } : { op: 'read' };
       },
-      output: ([answer], { op }) => {
+      output: ([response], { op }) => {
         if (op === 'write') return null;
-        return op === 'cas' ? answer === 'true' : value(answer);
+        return op === 'cas' ? response === 'true' : value(response);
       },
     },
-    picture,
+    diagram,
   );
 }
 
 /** `acquire = 3`, `acquire = held`, `release 3 = true`, `check 3 = false`. */
-export function lockHistory(picture: string): readonly HistoryOperation<LockInput, LockOutput>[] {
-  return drawn<LockInput, LockOutput>(
+export function lockHistory(diagram: string): readonly HistoryOperation<LockInput, LockOutput>[] {
+  return parseDiagram<LockInput, LockOutput>(
     {
       input: ([op, token]) => (op === 'release' || op === 'check' ? { op, token: Number(token) } : { op: 'acquire' }),
-      output: ([answer], { op }) => {
-        if (op !== 'acquire') return answer === 'true';
-        return answer === 'held' ? null : Number(answer);
+      output: ([response], { op }) => {
+        if (op !== 'acquire') return response === 'true';
+        return response === 'held' ? null : Number(response);
       },
     },
-    picture,
+    diagram,
   );
 }
 
 /** `add a = true`, `remove a = false`, `contains a = true`, `members = a b`. */
-export function setHistory(picture: string): readonly HistoryOperation<SetInput, SetOutput>[] {
-  return drawn<SetInput, SetOutput>(
+export function setHistory(diagram: string): readonly HistoryOperation<SetInput, SetOutput>[] {
+  return parseDiagram<SetInput, SetOutput>(
     {
       input: ([op, member = '']) =>
         op === 'add' || op === 'remove' || op === 'contains' ? { op, member } : { op: 'members' },
-      output: (answer, { op }) => (op === 'members' ? answer : answer[0] === 'true'),
+      output: (response, { op }) => (op === 'members' ? response : response[0] === 'true'),
     },
-    picture,
+    diagram,
   );
 }
 
 /** `acquire a = 3` (mode x), `acquire a s = 3`, `convert a u = 3`, `release a = true`, `end a ?`. */
-export function holdHistory(picture: string): readonly HistoryOperation<HoldInput, HoldOutput>[] {
-  return drawn<HoldInput, HoldOutput>(
+export function holdHistory(diagram: string): readonly HistoryOperation<HoldInput, HoldOutput>[] {
+  return parseDiagram<HoldInput, HoldOutput>(
     {
       input: ([op, owner = '', mode = 'x']) => {
         if (op === 'release' || op === 'end') return { op, owner };
         return { op: op === 'convert' ? op : 'acquire', owner, mode: mode as HoldMode };
       },
-      output: ([answer], { op }) => (op === 'release' ? answer === 'true' : Number(answer)),
+      output: ([response], { op }) => (op === 'release' ? response === 'true' : Number(response)),
     },
-    picture,
+    diagram,
   );
 }
 
 /** `acquire a 2 = true`, `release a 2 = false`, `end a ?`. */
-export function permitsHistory(picture: string): readonly HistoryOperation<PermitsInput, PermitsOutput>[] {
-  return drawn<PermitsInput, PermitsOutput>(
+export function permitsHistory(diagram: string): readonly HistoryOperation<PermitsInput, PermitsOutput>[] {
+  return parseDiagram<PermitsInput, PermitsOutput>(
     {
       input: ([op, owner = '', permits]) =>
         op === 'end' ? { op, owner } : { op: op === 'release' ? op : 'acquire', owner, permits: Number(permits) },
-      output: ([answer]) => answer === 'true',
+      output: ([response]) => response === 'true',
     },
-    picture,
+    diagram,
   );
 }

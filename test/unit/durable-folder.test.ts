@@ -10,25 +10,25 @@ import { LocalNodeRegistry } from '../../tui/cluster/known-nodes.js';
 describe('durable directory entries', () => {
   const { openSync, fsyncSync, renameSync } = fs;
   let home: string;
-  let done: string[];
+  let calls: string[];
 
   beforeEach(() => {
     home = fs.mkdtempSync(join(tmpdir(), 'durable-'));
-    done = [];
+    calls = [];
     const paths = new Map<number, string>();
-    const inHome = (path: string) => path.slice(home.length + 1) || '.';
+    const relativePath = (path: string) => path.slice(home.length + 1) || '.';
     Object.assign(fs, {
       openSync: (path: string, flags: string, mode?: number) => {
         const fd = openSync(path, flags, mode);
-        paths.set(fd, inHome(path));
+        paths.set(fd, relativePath(path));
         return fd;
       },
       fsyncSync: (fd: number) => {
-        done.push(`sync ${paths.get(fd)}`);
+        calls.push(`sync ${paths.get(fd)}`);
         fsyncSync(fd);
       },
       renameSync: (from: string, to: string) => {
-        done.push(`rename ${inHome(to)}`);
+        calls.push(`rename ${relativePath(to)}`);
         renameSync(from, to);
       },
     });
@@ -43,9 +43,9 @@ describe('durable directory entries', () => {
 
   it('syncs the parent of every directory that it creates', () => {
     createDirectory(join(home, 'some', 'data', 'n1'));
-    expect(done.sort()).to.deep.equal(['sync .', 'sync some', 'sync some/data']);
+    expect(calls.sort()).to.deep.equal(['sync .', 'sync some', 'sync some/data']);
     createDirectory(join(home, 'some'));
-    expect(done, 'an existing directory needs no sync').to.have.length(3);
+    expect(calls, 'an existing directory needs no sync').to.have.length(3);
   });
 
   it('throws ENOENT if the file system does not allow creating the directory', function () {
@@ -56,6 +56,6 @@ describe('durable directory entries', () => {
   it('syncs the file and its directory before a node counts as removed', () => {
     const known = new LocalNodeRegistry(home, 'test', [{ id: 'n1', address: '127.0.0.1:1' }]);
     known.markRemoved('n1');
-    expect(done).to.deep.equal(['sync cluster.json.draft', 'rename cluster.json', 'sync .']);
+    expect(calls).to.deep.equal(['sync cluster.json.draft', 'rename cluster.json', 'sync .']);
   });
 });

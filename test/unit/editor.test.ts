@@ -14,21 +14,21 @@ import { LINE_EDITS, LINE_LENGTH_MAX, type LineEditName } from '../../tui/editor
 const type = (text: string): EditorCommand => ({ do: 'type', text });
 
 /** An editor after commands; plain words are edits, everything else is typed. */
-function changed(state: EditorState, ...commands: (EditorCommand | SimpleEdit)[]): EditorState {
+function applyCommands(state: EditorState, ...commands: (EditorCommand | SimpleEdit)[]): EditorState {
   return commands.reduce<EditorState>(
-    (each, command) => reduceEditor(each, typeof command === 'string' ? { do: command } : command),
+    (current, command) => reduceEditor(current, typeof command === 'string' ? { do: command } : command),
     state,
   );
 }
 
 /** An editor that holds `text`, the cursor at the bar. */
-function holding(text: string, history: readonly string[] = []): EditorState {
-  const [before = '', behind = ''] = text.split('|');
-  const back = Array.from(new Intl.Segmenter().segment(behind), (): SimpleEdit => 'cursor.left');
-  return changed(emptyEditor(history), type(before + behind), ...back);
+function editorWith(text: string, history: readonly string[] = []): EditorState {
+  const [before = '', after = ''] = text.split('|');
+  const back = Array.from(new Intl.Segmenter().segment(after), (): SimpleEdit => 'cursor.left');
+  return applyCommands(emptyEditor(history), type(before + after), ...back);
 }
 
-function shown({ line }: EditorState): string {
+function renderLine({ line }: EditorState): string {
   return `${line.text.slice(0, line.cursor)}|${line.text.slice(line.cursor)}`;
 }
 
@@ -60,62 +60,68 @@ describe('line editor', () => {
   ];
   for (const [before, edit, result] of edits) {
     it(`applies ${edit} to turn "${before}" into "${result}"`, () =>
-      expect(shown(changed(holding(before), edit))).to.equal(result));
+      expect(renderLine(applyCommands(editorWith(before), edit))).to.equal(result));
   }
 
   it('moves and deletes by graphemes, not by code units', () => {
     const family = '👩‍👩‍👧';
     const text = `a${family}e\u0301`;
-    expect(shown(changed(holding(`${text}|`), 'delete.left'))).to.equal(`a${family}|`);
-    expect(shown(changed(holding(`${text}|`), 'delete.left', 'delete.left'))).to.equal('a|');
-    expect(shown(changed(holding(`a|${family}b`), 'delete.right'))).to.equal('a|b');
+    expect(renderLine(applyCommands(editorWith(`${text}|`), 'delete.left'))).to.equal(`a${family}|`);
+    expect(renderLine(applyCommands(editorWith(`${text}|`), 'delete.left', 'delete.left'))).to.equal('a|');
+    expect(renderLine(applyCommands(editorWith(`a|${family}b`), 'delete.right'))).to.equal('a|b');
   });
 
   it('keeps the cursor on a grapheme boundary when a combining mark is typed', () => {
-    const state = changed(holding('e|x'), type('\u0301'));
+    const state = applyCommands(editorWith('e|x'), type('\u0301'));
     expect(state.line.cursor).to.equal(2);
-    expect(changed(state, 'delete.left').line.text).to.equal('x');
+    expect(applyCommands(state, 'delete.left').line.text).to.equal('x');
   });
 
   it('keeps the cursor on a grapheme boundary when typed text combines with the following character', () => {
-    expect(shown(changed(holding('|🇪'), type('🇩')))).to.equal('🇩🇪|');
+    expect(renderLine(applyCommands(editorWith('|🇪'), type('🇩')))).to.equal('🇩🇪|');
   });
 
   it('yanks killed text, and joins the text of consecutive kills', () => {
-    expect(shown(changed(holding('one two|'), 'kill.chunk-left', 'kill.chunk-left', 'yank'))).to.equal('one two|');
-    expect(shown(changed(holding('one |two'), 'kill.to-end', 'cursor.home', 'yank'))).to.equal('two|one ');
-    expect(shown(changed(holding('a|b'), 'kill.to-end', 'cursor.home', 'kill.to-end', 'yank'))).to.equal('a|');
+    expect(renderLine(applyCommands(editorWith('one two|'), 'kill.chunk-left', 'kill.chunk-left', 'yank'))).to.equal(
+      'one two|',
+    );
+    expect(renderLine(applyCommands(editorWith('one |two'), 'kill.to-end', 'cursor.home', 'yank'))).to.equal(
+      'two|one ',
+    );
+    expect(renderLine(applyCommands(editorWith('a|b'), 'kill.to-end', 'cursor.home', 'kill.to-end', 'yank'))).to.equal(
+      'a|',
+    );
   });
 
   it('keeps killed text for yanking after the line is submitted', () => {
-    const state = changed(holding('value|'), 'kill.to-start', { do: 'submitted' }, 'yank');
-    expect(shown(state)).to.equal('value|');
+    const state = applyCommands(editorWith('value|'), 'kill.to-start', { do: 'submitted' }, 'yank');
+    expect(renderLine(state)).to.equal('value|');
   });
 
   it('undoes consecutive typed characters as one step, and other edits one at a time', () => {
-    const state = changed(emptyEditor(), type('a'), type('b'), 'delete.left', type('c'));
-    expect(shown(state)).to.equal('ac|');
-    expect(shown(changed(state, 'undo'))).to.equal('a|');
-    expect(shown(changed(state, 'undo', 'undo'))).to.equal('ab|');
-    expect(shown(changed(state, 'undo', 'undo', 'undo'))).to.equal('|');
-    expect(shown(changed(state, 'undo', 'undo', 'undo', 'undo'))).to.equal('|');
+    const state = applyCommands(emptyEditor(), type('a'), type('b'), 'delete.left', type('c'));
+    expect(renderLine(state)).to.equal('ac|');
+    expect(renderLine(applyCommands(state, 'undo'))).to.equal('a|');
+    expect(renderLine(applyCommands(state, 'undo', 'undo'))).to.equal('ab|');
+    expect(renderLine(applyCommands(state, 'undo', 'undo', 'undo'))).to.equal('|');
+    expect(renderLine(applyCommands(state, 'undo', 'undo', 'undo', 'undo'))).to.equal('|');
   });
 
   it('restores a cleared line on undo', () =>
-    expect(shown(changed(holding('enqueue(1)|'), 'clear', 'undo'))).to.equal('enqueue(1)|'));
+    expect(renderLine(applyCommands(editorWith('enqueue(1)|'), 'clear', 'undo'))).to.equal('enqueue(1)|'));
 
   it('limits the line length without splitting a grapheme', () => {
-    const state = changed(emptyEditor(), type('x'.repeat(LINE_LENGTH_MAX - 1)), type('👩‍👧'));
+    const state = applyCommands(emptyEditor(), type('x'.repeat(LINE_LENGTH_MAX - 1)), type('👩‍👧'));
     expect(state.line.text).to.have.lengthOf(LINE_LENGTH_MAX - 1);
-    expect(changed(state, type('yz')).line.text).to.have.lengthOf(LINE_LENGTH_MAX);
+    expect(applyCommands(state, type('yz')).line.text).to.have.lengthOf(LINE_LENGTH_MAX);
   });
 
   it('keeps the cursor on a grapheme boundary after any sequence of edits', () => {
     const edit = fc.constantFrom(...(Object.keys(LINE_EDITS) as LineEditName[]));
-    const text = fc.string({ unit: 'grapheme', maxLength: 6 }).filter((each) => each !== '');
+    const text = fc.string({ unit: 'grapheme', maxLength: 6 }).filter((current) => current !== '');
     fc.assert(
       fc.property(fc.array(fc.oneof(edit, text.map(type)), { maxLength: 40 }), (commands) => {
-        const { line } = changed(emptyEditor(), ...commands);
+        const { line } = applyCommands(emptyEditor(), ...commands);
         const boundaries = Array.from(new Intl.Segmenter().segment(line.text), ({ index }) => index);
         expect([...boundaries, line.text.length]).to.include(line.cursor);
       }),
@@ -130,24 +136,24 @@ describe('command history', () => {
     let state = emptyEditor(history);
     const seen = [];
     for (const step of ['history.back', 'history.back', 'history.forward', 'history.forward'] as const) {
-      state = changed(state, step);
+      state = applyCommands(state, step);
       seen.push(state.line.text);
     }
     expect(seen).to.deep.equal(['enqueue(2)', 'nodes', 'enqueue(2)', '']);
   });
 
   it('skips lines that do not start with the draft, and restores the draft afterwards', () => {
-    const state = changed(holding('enq|', history), 'history.back', 'history.back');
-    expect(shown(state)).to.equal('enqueue(1)|');
-    expect(shown(changed(state, 'history.back'))).to.equal('enqueue(1)|');
-    expect(shown(changed(state, 'history.forward', 'history.forward'))).to.equal('enq|');
+    const state = applyCommands(editorWith('enq|', history), 'history.back', 'history.back');
+    expect(renderLine(state)).to.equal('enqueue(1)|');
+    expect(renderLine(applyCommands(state, 'history.back'))).to.equal('enqueue(1)|');
+    expect(renderLine(applyCommands(state, 'history.forward', 'history.forward'))).to.equal('enq|');
   });
 
   it('adds submitted lines, except blank lines and consecutive duplicates', () => {
     const lines = ['log', 'log', '  ', 'nodes'].reduce<readonly string[]>(addToHistory, []);
     expect(lines).to.deep.equal(['log', 'nodes']);
-    const state = changed(holding('dequeue|', history), { do: 'submitted' });
-    expect(shown(state)).to.equal('|');
+    const state = applyCommands(editorWith('dequeue|', history), { do: 'submitted' });
+    expect(renderLine(state)).to.equal('|');
     expect(state.history.at(-1)).to.equal('dequeue');
   });
 
@@ -158,37 +164,37 @@ describe('command history', () => {
   });
 
   it('inserts lines loaded from disk before the lines of the current session', () => {
-    const state = changed(holding('new|'), { do: 'submitted' }, { do: 'load', history: ['old'] });
+    const state = applyCommands(editorWith('new|'), { do: 'submitted' }, { do: 'load', history: ['old'] });
     expect(state.history).to.deep.equal(['old', 'new']);
   });
 });
 
 describe('reverse history search', () => {
   const history = ['log 5', 'enqueue(1)', 'nodes', 'enqueue(2)'];
-  const searching = (...more: (EditorCommand | SimpleEdit)[]) =>
-    changed(holding('draft|', history), 'search.start', ...more);
+  const searchWith = (...commands: (EditorCommand | SimpleEdit)[]) =>
+    applyCommands(editorWith('draft|', history), 'search.start', ...commands);
 
   it('finds the newest line that contains the query, ignoring case, and then older matches', () => {
-    expect(searching(type('QUE')).line.text).to.equal('enqueue(2)');
-    expect(searching(type('que'), 'search.older').line.text).to.equal('enqueue(1)');
+    expect(searchWith(type('QUE')).line.text).to.equal('enqueue(2)');
+    expect(searchWith(type('que'), 'search.older').line.text).to.equal('enqueue(1)');
   });
 
   it('reports failure if there is no older match, and keeps the current match', () => {
-    const state = searching(type('que'), 'search.older', 'search.older');
+    const state = searchWith(type('que'), 'search.older', 'search.older');
     expect(state.search?.failed).to.equal(true);
     expect(state.line.text).to.equal('enqueue(1)');
   });
 
   it('searches again when a character is deleted from the query', () => {
-    expect(searching(type('log'), type('x'), 'search.shorten').line.text).to.equal('log 5');
-    expect(searching(type('l'), 'search.shorten').line.text).to.equal('draft');
+    expect(searchWith(type('log'), type('x'), 'search.shorten').line.text).to.equal('log 5');
+    expect(searchWith(type('l'), 'search.shorten').line.text).to.equal('draft');
   });
 
   it('restores the draft on cancel, and keeps the matched line on accept', () => {
-    expect(shown(searching(type('log'), 'search.cancel'))).to.equal('draft|');
-    const taken = searching(type('log'), 'search.accept');
-    expect([taken.search, taken.line.text]).to.deep.equal([null, 'log 5']);
-    expect(searching(type('log'), 'cursor.home').search).to.equal(null);
+    expect(renderLine(searchWith(type('log'), 'search.cancel'))).to.equal('draft|');
+    const accepted = searchWith(type('log'), 'search.accept');
+    expect([accepted.search, accepted.line.text]).to.deep.equal([null, 'log 5']);
+    expect(searchWith(type('log'), 'cursor.home').search).to.equal(null);
   });
 });
 
@@ -199,23 +205,23 @@ describe('tab completion', () => {
   });
 
   it('inserts the candidate if there is only one', () => {
-    const state = changed(holding('kill n|'), offer(5, 'n1'));
-    expect(shown(state)).to.equal('kill n1 |');
+    const state = applyCommands(editorWith('kill n|'), offer(5, 'n1'));
+    expect(renderLine(state)).to.equal('kill n1 |');
     expect(state.completion).to.equal(null);
-    expect(shown(changed(holding('kill(n|)'), offer(5, 'n1')))).to.equal('kill(n1|)');
+    expect(renderLine(applyCommands(editorWith('kill(n|)'), offer(5, 'n1')))).to.equal('kill(n1|)');
   });
 
   it('inserts the common prefix of several candidates and opens the list', () => {
-    const state = changed(holding('e|(1)'), offer(0, 'enqueue', 'enlist'));
-    expect(shown(state)).to.equal('en|(1)');
+    const state = applyCommands(editorWith('e|(1)'), offer(0, 'enqueue', 'enlist'));
+    expect(renderLine(state)).to.equal('en|(1)');
     expect(state.completion?.candidates).to.have.lengthOf(2);
   });
 
   it('cycles through the candidates and back to the typed text', () => {
-    const state = changed(holding('kill |'), offer(5, 'n1', 'n2'));
-    const walk = (...steps: SimpleEdit[]) => shown(changed(state, ...steps));
+    const state = applyCommands(editorWith('kill |'), offer(5, 'n1', 'n2'));
+    const cycle = (...steps: SimpleEdit[]) => renderLine(applyCommands(state, ...steps));
     const next: SimpleEdit = 'complete.next';
-    expect([walk(next), walk(next, next), walk(next, next, next), walk('complete.previous')]).to.deep.equal([
+    expect([cycle(next), cycle(next, next), cycle(next, next, next), cycle('complete.previous')]).to.deep.equal([
       'kill n1|',
       'kill n2|',
       'kill n|',
@@ -224,17 +230,17 @@ describe('tab completion', () => {
   });
 
   it('filters an open list during typing, and never inserts a candidate automatically', () => {
-    const state = changed(holding('e|'), offer(0, 'enqueue', 'exit'), type('x'));
+    const state = applyCommands(editorWith('e|'), offer(0, 'enqueue', 'exit'), type('x'));
     const refreshed = reduceEditor(state, { ...offer(0, 'exit'), refresh: true } as EditorCommand);
-    expect(shown(refreshed)).to.equal('ex|');
+    expect(renderLine(refreshed)).to.equal('ex|');
     expect(refreshed.completion?.candidates).to.have.lengthOf(1);
   });
 
   it('closes the list if no candidate matches, or the only candidate is already typed', () => {
-    const open = changed(holding('e|'), offer(0, 'enqueue', 'exit'));
-    expect(changed(open, offer(0)).completion).to.equal(null);
-    expect(changed(holding('exit|'), { ...offer(0, 'exit'), refresh: true } as EditorCommand).completion).to.equal(
-      null,
-    );
+    const open = applyCommands(editorWith('e|'), offer(0, 'enqueue', 'exit'));
+    expect(applyCommands(open, offer(0)).completion).to.equal(null);
+    expect(
+      applyCommands(editorWith('exit|'), { ...offer(0, 'exit'), refresh: true } as EditorCommand).completion,
+    ).to.equal(null);
   });
 });

@@ -11,7 +11,7 @@ import {
   encodeTimestampEntry,
 } from '../../node/services/entry.js';
 import type { OPERATIONS } from '../../protocol/operations.js';
-import { anyValue, envelopeOf, valueBytes } from './replica.js';
+import { anyValue, commandEnvelope, encodedValue } from './replica.js';
 
 const session = fc.constantFrom(1, 2, 3, 4, 5);
 const lane = fc.oneof(
@@ -37,7 +37,7 @@ const argument: fc.Arbitrary<[keyof typeof OPERATIONS, unknown]> = fc.oneof(
   fc.tuple(
     fc.constant('line.write' as const),
     fc.tuple(
-      fc.constantFrom(null, valueBytes(1), valueBytes('x'.repeat(99))),
+      fc.constantFrom(null, encodedValue(1), encodedValue('x'.repeat(99))),
       fc.constantFrom(0, 5),
       fc.constant(null),
     ),
@@ -45,7 +45,7 @@ const argument: fc.Arbitrary<[keyof typeof OPERATIONS, unknown]> = fc.oneof(
   fc.tuple(
     fc.constant('line.give' as const),
     fc
-      .tuple(fc.nat(30), fc.nat(2), fc.constantFrom(null, [valueBytes(2), 7, 0, [[1, 2, 7]]]))
+      .tuple(fc.nat(30), fc.nat(2), fc.constantFrom(null, [encodedValue(2), 7, 0, [[1, 2, 7]]]))
       .map(([grant, keep, record]) => [['city', grant, keep, 0, record]]),
   ),
   fc.tuple(
@@ -63,17 +63,21 @@ const fence = fc.oneof(
 const command = (group: 'c' | 's0') =>
   fc
     .tuple(session, lane, fc.nat(6), argument, fence, fc.constantFrom('', 'city'))
-    .map(([of, number, confirmed, [operation, value], under, name]) =>
-      envelopeOf(group, of, number, operation as 'lane.void', value as [], { confirmed, fence: under, name }),
+    .map(([sessionId, number, confirmed, [operation, value], fenceText, name]) =>
+      commandEnvelope(group, sessionId, number, operation as 'lane.void', value as [], {
+        confirmed,
+        fence: fenceText,
+        name,
+      }),
     );
 /** The entry that opens a session. */
 export const openEntry = (client: string, ttl_ms: number): Buffer =>
-  encodeCommandEntry(envelopeOf('c', 0, 0, 'session.open', [client, ttl_ms]));
+  encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', [client, ttl_ms]));
 const open = fc
   .tuple(fc.string({ maxLength: 5 }), fc.constantFrom(0, 1000, 10_000))
   .map(([client, ttl_ms]) => openEntry(client, ttl_ms));
 /** What clocks may say. */
-export const anyDate = fc
+export const anyTimestampEntry = fc
   .tuple(fc.constantFrom(0, 1, 1_700_000_000_000, 1_700_000_005_000, 1_800_000_000_000), fc.boolean())
   .map(([wall, set]) => encodeTimestampEntry(wall, set));
 const entry = (group: 'c' | 's0') =>
@@ -91,7 +95,7 @@ const entry = (group: 'c' | 's0') =>
     { weight: 1, arbitrary: fc.array(session).map(encodeExpireEntry) },
     { weight: 1, arbitrary: fc.constant(encodeTickEntry()) },
     { weight: 1, arbitrary: fc.nat(9).map(encodeFencesEntry) },
-    { weight: 1, arbitrary: anyDate },
+    { weight: 1, arbitrary: anyTimestampEntry },
   );
 /** Entries as they should be, with a byte wrong, cut short, or not entries at all. */
 export const anyEntry = (group: 'c' | 's0') =>
@@ -99,21 +103,21 @@ export const anyEntry = (group: 'c' | 's0') =>
     { weight: 8, arbitrary: entry(group) },
     {
       weight: 2,
-      arbitrary: fc.tuple(entry(group), fc.nat(200), fc.nat(255)).map(([good, at, wrong]) => {
-        const bad = Buffer.from(good);
-        bad[at % bad.length] = wrong;
-        return bad;
+      arbitrary: fc.tuple(entry(group), fc.nat(200), fc.nat(255)).map(([valid, at, byte]) => {
+        const corrupt = Buffer.from(valid);
+        corrupt[at % corrupt.length] = byte;
+        return corrupt;
       }),
     },
     {
       weight: 1,
-      arbitrary: fc.tuple(entry(group), fc.nat(200)).map(([good, at]) => good.subarray(0, at % good.length)),
+      arbitrary: fc.tuple(entry(group), fc.nat(200)).map(([valid, at]) => valid.subarray(0, at % valid.length)),
     },
-    { weight: 1, arbitrary: fc.uint8Array({ maxLength: 40 }).map((any) => Buffer.from(any)) },
+    { weight: 1, arbitrary: fc.uint8Array({ maxLength: 40 }).map((randomBytes) => Buffer.from(randomBytes)) },
     {
       weight: 1,
       arbitrary: fc
         .tuple(fc.constantFrom(...Object.values(ENTRY_KINDS)), fc.uint8Array({ maxLength: 40 }))
-        .map(([kind, any]) => Buffer.from([kind, ...any])),
+        .map(([kind, randomBytes]) => Buffer.from([kind, ...randomBytes])),
     },
   );

@@ -12,7 +12,7 @@ export interface EnvUnderTest {
 }
 
 /** Writes down what a socket tells. */
-class Recorder implements SocketHandlers {
+class SocketRecorder implements SocketHandlers {
   readonly events: string[] = [];
   readonly chunks: Buffer[] = [];
   error: Error | null = null;
@@ -40,24 +40,24 @@ class Recorder implements SocketHandlers {
 }
 
 /** Both ends of a connection. */
-interface Pair {
+interface SocketPair {
   near: Socket;
-  nearEvents: Recorder;
+  nearEvents: SocketRecorder;
   far: Socket;
-  farEvents: Recorder;
+  farEvents: SocketRecorder;
   listener: Listener;
 }
 
 /** Registers the suite for the Envs that `make` gives. */
-export function envCompliance(name: string, make: () => EnvUnderTest): void {
+export function describeEnvCompliance(name: string, make: () => EnvUnderTest): void {
   describe(`Env conformance: ${name}`, () => {
-    let under: EnvUnderTest;
+    let subject: EnvUnderTest;
     let env: Env;
     let cleanups: (() => void)[];
 
     beforeEach(() => {
-      under = make();
-      env = under.env;
+      subject = make();
+      env = subject.env;
       cleanups = [];
     });
     afterEach(() => {
@@ -67,23 +67,23 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
     async function listen(address: string, accept: (socket: Socket) => SocketHandlers): Promise<Listener> {
       const result: { error?: Error | null; listener?: Listener | null } = {};
       env.network.listen(address, accept, (error, listener) => Object.assign(result, { error, listener }));
-      await under.until(() => result.error !== undefined);
+      await subject.until(() => result.error !== undefined);
       const { error, listener } = result;
       if (!listener) throw error;
       cleanups.push(() => listener.close(() => {}));
       return listener;
     }
 
-    async function pair(): Promise<Pair> {
-      const farEvents = new Recorder();
+    async function connectPair(): Promise<SocketPair> {
+      const farEvents = new SocketRecorder();
       let far: Socket | undefined;
-      const listener = await listen(under.address, (socket) => {
+      const listener = await listen(subject.address, (socket) => {
         far = socket;
         return farEvents;
       });
-      const nearEvents = new Recorder();
+      const nearEvents = new SocketRecorder();
       const near = env.network.connect(listener.address, nearEvents);
-      await under.until(() => far !== undefined && nearEvents.events.includes('open'));
+      await subject.until(() => far !== undefined && nearEvents.events.includes('open'));
       if (far === undefined) throw new Error('no connection was accepted');
       const accepted = far;
       cleanups.push(
@@ -99,60 +99,60 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
       env.scheduler.after(20, () => {
         done = true;
       });
-      await under.until(() => done);
+      await subject.until(() => done);
     }
 
     describe('network', () => {
       it('delivers all bytes in order in both directions', async () => {
-        const { near, nearEvents, far, farEvents } = await pair();
+        const { near, nearEvents, far, farEvents } = await connectPair();
         let sent = '';
         for (let i = 0; i < 500; i++) {
           sent += `${i},`;
           near.write(Buffer.from(`${i},`));
           far.write(Buffer.from(`${i},`));
         }
-        await under.until(() => farEvents.text.length >= sent.length && nearEvents.text.length >= sent.length);
+        await subject.until(() => farEvents.text.length >= sent.length && nearEvents.text.length >= sent.length);
         expect(farEvents.text).to.equal(sent);
         expect(nearEvents.text).to.equal(sent);
       });
 
       it('emits open once to the connecting side, and never synchronously from connect()', async () => {
-        const listener = await listen(under.address, () => new Recorder());
-        const events = new Recorder();
+        const listener = await listen(subject.address, () => new SocketRecorder());
+        const events = new SocketRecorder();
         const socket = env.network.connect(listener.address, events);
         expect(events.events).to.deep.equal([]);
         cleanups.push(() => socket.destroy());
-        await under.until(() => events.events.length > 0);
+        await subject.until(() => events.events.length > 0);
         await settle();
         expect(events.events).to.deep.equal(['open']);
       });
 
       it('sends data that was written before the connection opened', async () => {
-        const farEvents = new Recorder();
-        const listener = await listen(under.address, () => farEvents);
-        const socket = env.network.connect(listener.address, new Recorder());
+        const farEvents = new SocketRecorder();
+        const listener = await listen(subject.address, () => farEvents);
+        const socket = env.network.connect(listener.address, new SocketRecorder());
         socket.write(Buffer.from('early'));
         cleanups.push(() => socket.destroy());
-        await under.until(() => farEvents.text === 'early');
+        await subject.until(() => farEvents.text === 'early');
       });
 
       it('allows a written buffer to be reused once buffered() is 0', async () => {
-        const { near, farEvents } = await pair();
+        const { near, farEvents } = await connectPair();
         const buffer = Buffer.alloc(1000);
         for (let i = 0; i < 100; i++) {
           near.write(buffer.fill(`${i % 10}`));
-          await under.until(() => near.buffered() === 0);
+          await subject.until(() => near.buffered() === 0);
         }
         buffer.fill('x');
-        await under.until(() => farEvents.text.length === 100_000);
+        await subject.until(() => farEvents.text.length === 100_000);
         expect(farEvents.text).to.equal(Array.from({ length: 100 }, (_, i) => `${i % 10}`.repeat(1000)).join(''));
       });
 
       it('flushes pending data on end(), then emits close exactly once on both sides', async () => {
-        const { near, nearEvents, farEvents } = await pair();
+        const { near, nearEvents, farEvents } = await connectPair();
         near.write(Buffer.alloc(300_000, 'x'));
         near.end();
-        await under.until(() => farEvents.closed && nearEvents.closed);
+        await subject.until(() => farEvents.closed && nearEvents.closed);
         await settle();
         expect(farEvents.text).to.have.length(300_000);
         expect(farEvents.events).to.deep.equal(['data', 'close']);
@@ -161,59 +161,59 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
       });
 
       it('emits close exactly once on both sides after destroy(), and never synchronously', async () => {
-        const { near, nearEvents, farEvents } = await pair();
+        const { near, nearEvents, farEvents } = await connectPair();
         near.destroy();
         near.destroy();
         expect(nearEvents.closed).to.equal(false);
-        await under.until(() => farEvents.closed && nearEvents.closed);
+        await subject.until(() => farEvents.closed && nearEvents.closed);
         await settle();
         expect(nearEvents.events).to.deep.equal(['open', 'close']);
         expect(farEvents.events).to.deep.equal(['close']);
       });
 
       it('returns true from the optional ended() no later than the close event', async () => {
-        const { near, nearEvents, far } = await pair();
+        const { near, nearEvents, far } = await connectPair();
         expect(near.ended?.() ?? false).to.equal(false);
         far.destroy();
-        await under.until(() => nearEvents.closed);
+        await subject.until(() => nearEvents.closed);
         expect(near.ended?.() ?? true).to.equal(true);
       });
 
       it('delivers no data after destroy()', async () => {
-        const { near, far, farEvents } = await pair();
+        const { near, far, farEvents } = await connectPair();
         far.destroy();
         near.write(Buffer.from('late'));
-        await under.until(() => farEvents.closed);
+        await subject.until(() => farEvents.closed);
         await settle();
         expect(farEvents.text).to.equal('');
       });
 
       it('emits close with an error, and no open, if nothing listens at the address', async () => {
-        const listener = await listen(under.address, () => new Recorder());
-        let free = false;
+        const listener = await listen(subject.address, () => new SocketRecorder());
+        let isPortFree = false;
         listener.close(() => {
-          free = true;
+          isPortFree = true;
         });
-        await under.until(() => free);
-        const events = new Recorder();
+        await subject.until(() => isPortFree);
+        const events = new SocketRecorder();
         env.network.connect(listener.address, events);
-        await under.until(() => events.closed);
+        await subject.until(() => events.closed);
         await settle();
         expect(events.events).to.deep.equal(['close']);
         expect(events.error).to.be.instanceOf(Error);
       });
 
       it('emits close, and no open, if the socket is destroyed before it connects', async () => {
-        const listener = await listen(under.address, () => new Recorder());
-        const events = new Recorder();
+        const listener = await listen(subject.address, () => new SocketRecorder());
+        const events = new SocketRecorder();
         env.network.connect(listener.address, events).destroy();
-        await under.until(() => events.closed);
+        await subject.until(() => events.closed);
         await settle();
         expect(events.events).to.deep.equal(['close']);
       });
 
       it('applies backpressure to the writer while the reader is paused, and loses no data', async () => {
-        const { near, nearEvents, far, farEvents } = await pair();
+        const { near, nearEvents, far, farEvents } = await connectPair();
         far.pause();
         const piece = Buffer.alloc(1 << 20, 'x');
         let written = 0;
@@ -232,38 +232,38 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(farEvents.text.length).to.be.below(written);
         expect(nearEvents.events).to.not.include('drain');
         far.resume();
-        await under.until(() => near.buffered() === 0 && nearEvents.events.includes('drain'));
-        await under.until(() => farEvents.chunks.reduce((sum, chunk) => sum + chunk.length, 0) === written);
+        await subject.until(() => near.buffered() === 0 && nearEvents.events.includes('drain'));
+        await subject.until(() => farEvents.chunks.reduce((sum, chunk) => sum + chunk.length, 0) === written);
       });
 
       it('fails to listen with EADDRINUSE if the address is in use', async () => {
-        const listener = await listen(under.address, () => new Recorder());
+        const listener = await listen(subject.address, () => new SocketRecorder());
         const outcome: { error?: Error | null; listener?: Listener | null } = {};
         env.network.listen(
           listener.address,
-          () => new Recorder(),
+          () => new SocketRecorder(),
           (error, second) => Object.assign(outcome, { error, listener: second }),
         );
         expect(outcome).to.deep.equal({});
-        await under.until(() => outcome.error !== undefined);
+        await subject.until(() => outcome.error !== undefined);
         expect(outcome.error).to.have.property('code', 'EADDRINUSE');
         expect(outcome.listener).to.equal(null);
       });
 
       it('frees the port when a listener closes, and keeps its connections open', async () => {
-        const { near, farEvents, listener } = await pair();
-        let free = false;
+        const { near, farEvents, listener } = await connectPair();
+        let isPortFree = false;
         listener.close(() => {
-          free = true;
+          isPortFree = true;
         });
-        await under.until(() => free);
-        await listen(listener.address, () => new Recorder());
+        await subject.until(() => isPortFree);
+        await listen(listener.address, () => new SocketRecorder());
         near.write(Buffer.from('still here'));
-        await under.until(() => farEvents.text === 'still here');
+        await subject.until(() => farEvents.text === 'still here');
       });
 
       it('reports the remote address on both ends', async () => {
-        const { near, far, listener } = await pair();
+        const { near, far, listener } = await connectPair();
         expect(near.remote).to.equal(listener.address);
         expect(far.remote).to.match(/:\d+$/);
       });
@@ -277,9 +277,9 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         for (const delay of [30, 10, 20]) scheduler.after(delay, () => ran.push([delay, scheduler.now() - start]));
         const cancelled = scheduler.after(15, () => ran.push([15, 0]));
         cancelled.cancel();
-        await under.until(() => ran.length === 3);
+        await subject.until(() => ran.length === 3);
         expect(ran.map(([delay]) => delay)).to.deep.equal([10, 20, 30]);
-        for (const [delay, passed] of ran) expect(passed).to.be.at.least(delay);
+        for (const [delay, elapsed] of ran) expect(elapsed).to.be.at.least(delay);
         cancelled.cancel();
       });
 
@@ -289,13 +289,13 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         scheduler.after(0, () => ran.push('after'));
         scheduler.defer(() => ran.push('defer'));
         expect(ran).to.deep.equal([]);
-        await under.until(() => ran.length === 2);
+        await subject.until(() => ran.length === 2);
       });
 
       it('runs deferred tasks in order', async () => {
         const ran: number[] = [];
         for (let i = 0; i < 5; i++) env.scheduler.defer(() => ran.push(i));
-        await under.until(() => ran.length === 5);
+        await subject.until(() => ran.length === 5);
         expect(ran).to.deep.equal([0, 1, 2, 3, 4]);
       });
 
@@ -311,10 +311,10 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
 
     describe('random', () => {
       it('returns varied 32-bit unsigned integers from the whole range', () => {
-        const drawn = Array.from({ length: 2000 }, () => env.random.uint32());
-        for (const one of drawn) expect(one).to.equal(one >>> 0);
-        expect(new Set(drawn).size).to.be.above(1900);
-        expect(drawn.filter((one) => one >= 2 ** 31).length).to.be.within(800, 1200);
+        const values = Array.from({ length: 2000 }, () => env.random.uint32());
+        for (const value of values) expect(value).to.equal(value >>> 0);
+        expect(new Set(values).size).to.be.above(1900);
+        expect(values.filter((value) => value >= 2 ** 31).length).to.be.within(800, 1200);
       });
     });
   });

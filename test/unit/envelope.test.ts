@@ -12,21 +12,24 @@ import {
 } from '../../protocol/envelope.js';
 import { FieldError, tuple, u32 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { someBytes, someInteger, someText } from './values.js';
+import { arbitraryBytes, arbitraryInteger, arbitraryText } from './values.js';
 
-const u53 = someInteger(Number.MAX_SAFE_INTEGER);
+const u53 = arbitraryInteger(Number.MAX_SAFE_INTEGER);
 const someEnvelope: fc.Arbitrary<Envelope> = fc.record({
-  group: someText(LIMITS.group_length_max),
+  group: arbitraryText(LIMITS.group_length_max),
   session: u53,
   lane: u53,
   confirmed: u53,
-  deadline_ms: someInteger(2 ** 32 - 1),
-  name: fc.oneof(someText(LIMITS.name_length_max), fc.constantFrom('ü'.repeat(120), 'x'.repeat(255), '€'.repeat(255))),
-  fence: someText(LIMITS.fence_length_max),
-  principal: someText(LIMITS.name_length_max),
-  operation: someInteger(2 ** 32 - 1),
+  deadline_ms: arbitraryInteger(2 ** 32 - 1),
+  name: fc.oneof(
+    arbitraryText(LIMITS.name_length_max),
+    fc.constantFrom('ü'.repeat(120), 'x'.repeat(255), '€'.repeat(255)),
+  ),
+  fence: arbitraryText(LIMITS.fence_length_max),
+  principal: arbitraryText(LIMITS.name_length_max),
+  operation: arbitraryInteger(2 ** 32 - 1),
   body: fc.oneof(
-    someBytes(300),
+    arbitraryBytes(300),
     fc.constantFrom(0, 254, 255, 256, 65_535, 65_536).map((length) => Buffer.alloc(length, 1)),
   ),
 });
@@ -67,7 +70,7 @@ function decodeQuickly(bytes: Buffer): Envelope | 'refused' {
 }
 
 /** A MessagePack item in one of the longer forms that other encoders may choose. */
-function longForm(value: unknown): Buffer {
+function encodeLongFormat(value: unknown): Buffer {
   const out = Buffer.alloc(9);
   if (typeof value === 'number') {
     if (value % 3 === 0) {
@@ -106,17 +109,17 @@ describe('command envelope', () => {
   it('decodes the longer MessagePack formats that other encoders can produce', () => {
     fc.assert(
       fc.property(someEnvelope, (e) => {
-        const head = Buffer.from([0xdd, 0, 0, 0, 11]);
-        const bytes = Buffer.concat([head, ...asArray(e).map(longForm)]);
+        const header = Buffer.from([0xdd, 0, 0, 0, 11]);
+        const bytes = Buffer.concat([header, ...asArray(e).map(encodeLongFormat)]);
         expect(decodeEnvelope(bytes)).to.deep.equal(e);
       }),
     );
   });
 
   it('decodes corrupt bytes with the same result as the general codec', () => {
-    const damage = fc.array(fc.tuple(fc.nat(60), fc.integer({ min: 0, max: 255 })), { maxLength: 3 });
+    const corruptions = fc.array(fc.tuple(fc.nat(60), fc.integer({ min: 0, max: 255 })), { maxLength: 3 });
     fc.assert(
-      fc.property(someEnvelope, damage, (e, changes) => {
+      fc.property(someEnvelope, corruptions, (e, changes) => {
         const bytes = encodeEnvelope(e);
         for (const [at, value] of changes) if (at < bytes.length) bytes[at] = value;
         expect(decodeQuickly(bytes)).to.deep.equal(decodeSlowly(bytes));
@@ -126,7 +129,7 @@ describe('command envelope', () => {
   });
 
   it('decodes an envelope with an arbitrary value in one field with the same result as the general codec', () => {
-    const other = fc.oneof(
+    const replacement = fc.oneof(
       fc.double(),
       fc.integer(),
       fc.string({ maxLength: 300 }),
@@ -134,7 +137,7 @@ describe('command envelope', () => {
       fc.constantFrom('x'.repeat(17), Buffer.alloc(LIMITS.body_bytes_max), Buffer.alloc(LIMITS.body_bytes_max + 1)),
     );
     fc.assert(
-      fc.property(someEnvelope, fc.nat(10), other, (e, at, value) => {
+      fc.property(someEnvelope, fc.nat(10), replacement, (e, at, value) => {
         const items = asArray(e);
         items[at] = value;
         const bytes = Buffer.from(msgpack.encode(items));
@@ -157,8 +160,17 @@ describe('command envelope', () => {
   });
 
   it('rejects an unknown version or a wrong number of fields', () => {
-    const good = { group: 's0', session: 1, lane: 1, confirmed: 0, deadline_ms: 1, name: '', fence: '', principal: '' };
-    const items = asArray({ ...good, operation: 16, body: encode([]) });
+    const valid = {
+      group: 's0',
+      session: 1,
+      lane: 1,
+      confirmed: 0,
+      deadline_ms: 1,
+      name: '',
+      fence: '',
+      principal: '',
+    };
+    const items = asArray({ ...valid, operation: 16, body: encode([]) });
     expect(decodeQuickly(encode(items))).to.not.equal('refused');
     expect(decodeQuickly(encode([2, ...items.slice(1)]))).to.equal('refused');
     expect(decodeQuickly(encode([...items, 0]))).to.equal('refused');
@@ -169,16 +181,16 @@ describe('command envelope', () => {
   it('decodes the body as a view of the input buffer, and copies the other fields', () => {
     const e = { group: 's0', session: 1, lane: 1, confirmed: 0, deadline_ms: 1, name: 'n', fence: '', principal: '' };
     const bytes = encodeEnvelope({ ...e, operation: 16, body: Buffer.from('abc') });
-    const read = decodeEnvelope(bytes);
+    const decoded = decodeEnvelope(bytes);
     bytes.fill('z', bytes.length - 3);
-    expect(read.body.toString()).to.equal('zzz');
-    expect(read.group).to.equal('s0');
+    expect(decoded.body.toString()).to.equal('zzz');
+    expect(decoded.group).to.equal('s0');
   });
 
   it('throws when encoding a field that is out of range', () => {
     const e = { group: 's0', session: 1, lane: 1, confirmed: 0, deadline_ms: 1, name: '', fence: '', principal: '' };
-    const good: Envelope = { ...e, operation: 16, body: Buffer.alloc(0) };
-    const bad: Partial<Envelope>[] = [
+    const valid: Envelope = { ...e, operation: 16, body: Buffer.alloc(0) };
+    const invalidFields: Partial<Envelope>[] = [
       { group: 'x'.repeat(17) },
       { session: -1 },
       { lane: 1.5 },
@@ -187,20 +199,20 @@ describe('command envelope', () => {
       { name: 'x'.repeat(256) },
       { body: Buffer.alloc(LIMITS.body_bytes_max + 1) },
     ];
-    for (const change of bad) {
+    for (const change of invalidFields) {
       const [name] = Object.keys(change);
-      expect(() => encodeEnvelope({ ...good, ...change }), name).to.throw(FieldError, `envelope.${name}`);
+      expect(() => encodeEnvelope({ ...valid, ...change }), name).to.throw(FieldError, `envelope.${name}`);
     }
   });
 
   it('fits into one command frame at its maximum size', () => {
     const e = { group: 'x'.repeat(16), session: 2 ** 53 - 1, lane: 2 ** 53 - 1, confirmed: 2 ** 53 - 1 };
-    const wide = '€'.repeat(LIMITS.name_length_max);
+    const longestName = '€'.repeat(LIMITS.name_length_max);
     const rest = {
       deadline_ms: 2 ** 32 - 1,
-      name: wide,
+      name: longestName,
       fence: '€'.repeat(LIMITS.fence_length_max),
-      principal: wide,
+      principal: longestName,
       operation: 2 ** 32 - 1,
     };
     const largest = encodeEnvelope({ ...e, ...rest, body: Buffer.alloc(LIMITS.body_bytes_max) });

@@ -9,7 +9,7 @@ const CLI_ONLY: readonly string[] = ['USAGE', 'UNKNOWN_WORD', 'CONFIRM'];
 
 describe('error hints', () => {
   it("mentions no CLI flag or command in the library's hints", () => {
-    for (const code of Object.keys(CODES).filter((one) => !CLI_ONLY.includes(one))) {
+    for (const code of Object.keys(CODES).filter((name) => !CLI_ONLY.includes(name))) {
       const { hint } = new ConcordError(code as ErrorCode);
       const withoutOptions = hint.replace(/`(\w+_ms|secret|\.+)`|`docs\/notes.txt`|`\/`/g, '');
       expect(withoutOptions, code).to.not.match(/--\w|`/);

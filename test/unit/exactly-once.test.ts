@@ -3,17 +3,17 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { answer, Replica, valueBytes } from './replica.js';
+import { encodedValue, responseOf, TestReplica } from './replica.js';
 
 /** An answer that came; `null`, of an empty queue, is one as well. */
-type Answer = { readonly came: unknown };
+type RecordedResponse = { readonly response: unknown };
 
 /** One client's numbers: what each came to, and which of them the group may have forgotten. */
-class Client {
+class ClientModel {
   readonly session: number;
   /** The greatest number that took effect. */
   last = 0;
-  readonly #answers = new Map<number, Answer>();
+  readonly #responses = new Map<number, RecordedResponse>();
   readonly #voided = new Set<number>();
   readonly #waited = new Set<number>();
   readonly #confirmed = new Set<number>();
@@ -24,80 +24,82 @@ class Client {
   }
 
   /** Said with a command: answers up to `number` were received. */
-  received(number: number): void {
+  confirmUpTo(number: number): void {
     this.#watermark = Math.max(this.#watermark, Math.min(number, this.last));
   }
 
   /** Said by `lane.confirm`: outcomes of these waits were received. */
-  confirms(lanes: readonly number[]): void {
-    for (const lane of lanes) if (this.#waited.has(lane) && !this.waits(lane)) this.#confirmed.add(lane);
+  confirmOutcomes(lanes: readonly number[]): void {
+    for (const lane of lanes) if (this.#waited.has(lane) && !this.isWaiting(lane)) this.#confirmed.add(lane);
   }
 
-  voids(lane: number): void {
+  recordVoid(lane: number): void {
     this.#voided.add(lane);
   }
 
-  waits(lane: number): boolean {
-    return this.#answers.get(lane)?.came === 'PENDING';
+  isWaiting(lane: number): boolean {
+    return this.#responses.get(lane)?.response === 'PENDING';
   }
 
   /** Holds what a number came to now against all that it came to before; true when it is the first news of an outcome. */
-  hears(lane: number, came: unknown): boolean {
-    if (came === 'LANE_GAP') {
+  checkResponse(lane: number, response: unknown): boolean {
+    if (response === 'LANE_GAP') {
       expect(lane, 'LANE_GAP only if a sequence number was skipped').to.be.above(this.last + 1);
       return false;
     }
     expect(lane, 'commands run in sequence order').to.be.at.most(this.last + 1);
     this.last = Math.max(this.last, lane);
     const forgotten = this.#waited.has(lane) ? this.#confirmed.has(lane) : lane <= this.#watermark;
-    expect(came === 'LANE_FORGOTTEN', 'LANE_FORGOTTEN if and only if the response was confirmed').to.equal(forgotten);
+    expect(response === 'LANE_FORGOTTEN', 'LANE_FORGOTTEN if and only if the response was confirmed').to.equal(
+      forgotten,
+    );
     if (forgotten) return false;
-    if (came === 'VOID') expect(this.#voided.has(lane), 'VOID only after a lane.void').to.equal(true);
-    const before = this.#answers.get(lane);
-    if (before !== undefined && before.came !== 'PENDING') {
-      expect(came, 'a retry gets the same response').to.deep.equal(before.came);
+    if (response === 'VOID') expect(this.#voided.has(lane), 'VOID only after a lane.void').to.equal(true);
+    const before = this.#responses.get(lane);
+    if (before !== undefined && before.response !== 'PENDING') {
+      expect(response, 'a retry gets the same response').to.deep.equal(before.response);
       return false;
     }
-    if (came === 'PENDING') this.#waited.add(lane);
-    this.#answers.set(lane, { came });
-    return came !== 'PENDING';
+    if (response === 'PENDING') this.#waited.add(lane);
+    this.#responses.set(lane, { response });
+    return response !== 'PENDING';
   }
 }
 
 /** Which messages went in, and which came out. */
-class Account {
-  readonly clients = [21, 22, 23].map((session) => new Client(session));
+class MessageTracker {
+  readonly clients = [21, 22, 23].map((session) => new ClientModel(session));
   readonly #sent = new Set<number>();
   readonly #taken = new Set<number>();
 
   /** Books an entry: first what time or the command settled, then the command's own answer. */
-  book({ session, lane, outcome, settled }: ApplyResult): void {
-    for (const one of settled) this.#note(one.session, one.lane, answer(one.outcome));
-    if (outcome !== undefined) this.#note(session, lane, answer(outcome));
+  recordEntry({ session, lane, outcome, settled }: ApplyResult): void {
+    for (const item of settled) this.#recordResponse(item.session, item.lane, responseOf(item.outcome));
+    if (outcome !== undefined) this.#recordResponse(session, lane, responseOf(outcome));
   }
 
-  take(id: number): void {
+  recordDelivery(id: number): void {
     expect(this.#taken.has(id), 'no message is delivered twice').to.equal(false);
     this.#taken.add(id);
   }
 
   /** When the queue is empty, what went in is what came out. */
-  close(): void {
+  expectAllDelivered(): void {
     expect([...this.#taken].sort((a, b) => a - b)).to.deep.equal([...this.#sent].sort((a, b) => a - b));
   }
 
-  #note(session: number, lane: number, came: unknown): void {
-    const client = this.clients.find((one) => one.session === session) as Client;
-    if (!client.hears(lane, came)) return;
-    if (typeof came === 'number') {
-      expect(this.#sent.has(came), 'no message ID is assigned twice').to.equal(false);
-      this.#sent.add(came);
+  #recordResponse(session: number, lane: number, response: unknown): void {
+    const client = this.clients.find((item) => item.session === session) as ClientModel;
+    if (!client.checkResponse(lane, response)) return;
+    if (typeof response === 'number') {
+      expect(this.#sent.has(response), 'no message ID is assigned twice').to.equal(false);
+      this.#sent.add(response);
     }
-    if (Array.isArray(came)) this.take(came[0]);
+    if (Array.isArray(response)) this.recordDelivery(response[0]);
   }
 }
 
-type Step =
+type ClientStep =
   | { readonly do: 'send'; readonly client: number; readonly ahead: number; readonly received: number }
   | { readonly do: 'void'; readonly client: number; readonly ahead: number }
   | { readonly do: 'confirm'; readonly client: number; readonly back: number }
@@ -106,24 +108,29 @@ type Step =
 const client = fc.nat(2);
 const steps = fc.array(
   fc.oneof(
-    { weight: 8, arbitrary: client.map((of): Step => ({ do: 'send', client: of, ahead: 1, received: 0 })) },
+    {
+      weight: 8,
+      arbitrary: client.map((sender): ClientStep => ({ do: 'send', client: sender, ahead: 1, received: 0 })),
+    },
     {
       weight: 8,
       arbitrary: fc
         .tuple(client, fc.integer({ min: -4, max: 2 }), fc.constantFrom(0, 0, 2, 5))
-        .map(([of, ahead, received]): Step => ({ do: 'send', client: of, ahead, received })),
+        .map(([sender, ahead, received]): ClientStep => ({ do: 'send', client: sender, ahead, received })),
     },
     {
       weight: 3,
       arbitrary: fc
         .tuple(client, fc.integer({ min: -4, max: 2 }))
-        .map(([of, ahead]): Step => ({ do: 'void', client: of, ahead })),
+        .map(([sender, ahead]): ClientStep => ({ do: 'void', client: sender, ahead })),
     },
     {
       weight: 2,
-      arbitrary: fc.tuple(client, fc.nat(4)).map(([of, back]): Step => ({ do: 'confirm', client: of, back })),
+      arbitrary: fc
+        .tuple(client, fc.nat(4))
+        .map(([sender, back]): ClientStep => ({ do: 'confirm', client: sender, back })),
     },
-    { weight: 2, arbitrary: fc.nat(8).map((ms): Step => ({ do: 'pass', ms })) },
+    { weight: 2, arbitrary: fc.nat(8).map((ms): ClientStep => ({ do: 'pass', ms })) },
   ),
   { maxLength: 200, size: 'max' },
 );
@@ -134,43 +141,43 @@ describe('clients that randomly retry, reorder, cancel and confirm commands', ()
   it('runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message', () => {
     fc.assert(
       fc.property(steps, script, (list, kinds) => {
-        const s0 = new Replica(createShardMachine('s0'));
-        const account = new Account();
+        const s0 = new TestReplica(createShardMachine('s0'));
+        const tracker = new MessageTracker();
         for (const step of list) {
           if (step.do === 'pass') {
-            account.book(s0.wait(step.ms));
+            tracker.recordEntry(s0.advance(step.ms));
             continue;
           }
-          const of = account.clients[step.client] as Client;
+          const sender = tracker.clients[step.client] as ClientModel;
           if (step.do === 'confirm') {
-            const lanes = [of.last - step.back, of.last - step.back - 1].filter((lane) => lane > 0);
-            const applied = s0.run(of.session, of.last + 1, 'lane.confirm', [lanes]);
-            of.confirms(lanes);
-            account.book(applied);
+            const lanes = [sender.last - step.back, sender.last - step.back - 1].filter((lane) => lane > 0);
+            const applied = s0.run(sender.session, sender.last + 1, 'lane.confirm', [lanes]);
+            sender.confirmOutcomes(lanes);
+            tracker.recordEntry(applied);
             continue;
           }
-          const lane = Math.max(1, of.last + step.ahead);
+          const lane = Math.max(1, sender.last + step.ahead);
           if (step.do === 'void') {
-            of.voids(lane);
-            account.book(s0.run(of.session, lane, 'lane.void', []));
+            sender.recordVoid(lane);
+            tracker.recordEntry(s0.run(sender.session, lane, 'lane.void', []));
             continue;
           }
           const confirmed = Math.max(0, lane - 1 - step.received) * Math.sign(step.received);
-          of.received(confirmed);
+          sender.confirmUpTo(confirmed);
           const kind = kinds[(lane + step.client) % kinds.length];
-          account.book(
+          tracker.recordEntry(
             kind === 'enqueue'
-              ? s0.run(of.session, lane, 'queue.enqueue', [valueBytes(lane)], { confirmed })
-              : s0.run(of.session, lane, 'queue.dequeue', [kind === 'wait' ? 10 : 0], { confirmed }),
+              ? s0.run(sender.session, lane, 'queue.enqueue', [encodedValue(lane)], { confirmed })
+              : s0.run(sender.session, lane, 'queue.dequeue', [kind === 'wait' ? 10 : 0], { confirmed }),
           );
         }
         // What is left is taken out by somebody else.
         for (let lane = 1; ; lane++) {
-          const came = s0.ask(99, lane, 'queue.dequeue', [0], { confirmed: lane - 1 });
-          if (came === null) break;
-          account.take((came as [number, Buffer])[0]);
+          const response = s0.execute(99, lane, 'queue.dequeue', [0], { confirmed: lane - 1 });
+          if (response === null) break;
+          tracker.recordDelivery((response as [number, Buffer])[0]);
         }
-        account.close();
+        tracker.expectAllDelivered();
       }),
       { numRuns: 250 },
     );

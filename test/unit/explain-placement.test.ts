@@ -3,12 +3,12 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { explainPlacement } from '../../node/shards/explain.js';
 import { createHashRing, nodesAfter } from '../../node/shards/ring.js';
-import { founded, NINE, plan, someNodes } from './placed.js';
+import { anyNodes, bootstrapLayout, NINE_NODES, plan } from './placed.js';
 
 describe('placement explanation', () => {
   it('traces a name through its hash, its shard and the hash ring to its nodes', () => {
-    const nodes = NINE.slice(0, 5);
-    const placements = plan(founded(32, nodes), nodes);
+    const nodes = NINE_NODES.slice(0, 5);
+    const placements = plan(bootstrapLayout(32, nodes), nodes);
     expect(explainPlacement('images', placements, nodes)).to.deep.equal({
       hashed: 'images',
       hash: 0xe01fbe6a,
@@ -25,17 +25,17 @@ describe('placement explanation', () => {
 
   it('shows that each node on the ring was either chosen or full, directly after bootstrap', () => {
     fc.assert(
-      fc.property(someNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
-        const placements = plan(founded(shards, nodes), nodes);
+      fc.property(anyNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
+        const placements = plan(bootstrapLayout(shards, nodes), nodes);
         const { group, replicas, leader } = explainPlacement(name, placements, nodes);
-        const { replicas: held = [], leader: leads } = placements[Number(group.slice(1))] ?? {};
+        const { replicas: actualReplicas = [], leader: actualLeader } = placements[Number(group.slice(1))] ?? {};
         const chosen = (verdicts: typeof replicas) => verdicts.filter(({ verdict }) => verdict === 'chosen');
         expect(
           chosen(replicas)
             .map(({ node }) => node)
             .toSorted(),
-        ).to.deep.equal(held);
-        expect(chosen(leader).map(({ node }) => node)).to.deep.equal([leads]);
+        ).to.deep.equal(actualReplicas);
+        expect(chosen(leader).map(({ node }) => node)).to.deep.equal([actualLeader]);
         expect(replicas.map(({ node }) => node)).to.deep.equal(
           nodesAfter(createHashRing(nodes), group).slice(0, replicas.length),
         );

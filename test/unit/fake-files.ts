@@ -7,12 +7,12 @@ import type { MessageOf } from '../../protocol/messages.js';
 import { type ArgumentOf, findOperation } from '../../protocol/operations.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
 import type { FakeCluster } from './fake-cluster.js';
-import type { Outcome } from './fake-group.js';
+import type { FakeOutcome } from './fake-group.js';
 import type { FakeNode } from './fake-node.js';
 
-const CHUNK = FILE_SERVICE.limits.chunk_bytes_max.value;
+const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
-interface Row {
+interface FileVersionRow {
   readonly version: number;
   readonly root: Buffer;
   readonly size: number;
@@ -23,59 +23,59 @@ interface Row {
 
 /** Gives a fake cluster files. */
 export class FakeFiles {
-  readonly rows = new Map<string, Row[]>();
+  readonly rows = new Map<string, FileVersionRow[]>();
   /** By node, what is on its disk. */
   readonly disks = new Map<string, Map<string, Buffer>>();
   /** Chunks that clients have sent: [node, hash], each time. */
-  readonly written: [string, string][] = [];
+  readonly chunkWrites: [string, string][] = [];
   /** Chunks that clients have asked about. */
-  readonly touched = new Set<string>();
+  readonly checkedHashes = new Set<string>();
   /** Time until a chunk is on a disk, ms. */
   disk_ms = 2;
   /** Most chunks that clients had on their way at once. */
-  underWay_max = 0;
+  writesInFlight_max = 0;
   /** Most chunks that clients have asked for at once. */
-  asked_max = 0;
-  #asked = 0;
+  readsInFlight_max = 0;
+  #readsInFlight = 0;
   /** What a node answers to chunks instead. */
-  readonly refuses = new Map<string, ErrorCode>();
-  refused = 0;
+  readonly rejectWith = new Map<string, ErrorCode>();
+  rejectedCount = 0;
   /** Nodes that keep chunks and reach no other one to pass them on. */
-  readonly cutOff = new Set<string>();
+  readonly isolatedNodes = new Set<string>();
   /** What clients have had nodes add to files. */
   readonly appended: string[] = [];
   /** So many puts come too late. */
-  restages = 0;
+  restagesLeft = 0;
   readonly #cluster: FakeCluster;
   #version = 0;
-  #underWay = 0;
+  #writesInFlight = 0;
 
   constructor(cluster: FakeCluster) {
     this.#cluster = cluster;
-    cluster.groups.c.run = (name, body) => this.#run(name, body);
+    cluster.groups.c.run = (name, body) => this.#applyCommand(name, body);
     for (const node of cluster.nodes) {
       this.disks.set(node.id, new Map());
       node.intercept = (message, connection) => {
         switch (message.kind) {
           case 'read':
-            return this.#read(message, connection);
+            return this.#serveRead(message, connection);
           case 'chunks_have': {
-            for (const hash of message.hashes) this.touched.add(hash.toString('hex'));
+            for (const hash of message.hashes) this.checkedHashes.add(hash.toString('hex'));
             const flags = message.hashes.map((hash) => this.disk(node.id).has(hash.toString('hex')));
             connection.send({ kind: 'answer', correlation: message.correlation, value: [0, flags] });
             return true;
           }
           case 'chunk_write':
-            this.#write(node, message, connection);
+            this.#writeChunk(node, message, connection);
             return true;
           case 'chunk_read':
-            this.#give(node, message, connection);
+            this.#readChunk(node, message, connection);
             return true;
           case 'chunks_spread':
-            this.#spread(message, connection);
+            this.#reportHolders(message, connection);
             return true;
           case 'file_append':
-            this.#append(message, connection);
+            this.#appendToFile(message, connection);
             return true;
           default:
             return false;
@@ -88,31 +88,31 @@ export class FakeFiles {
     return this.disks.get(id) as Map<string, Buffer>;
   }
 
-  #after(task: () => void): void {
-    this.#cluster.world.scheduler.after(this.disk_ms, task);
+  #afterDiskDelay(task: () => void): void {
+    this.#cluster.env.scheduler.after(this.disk_ms, task);
   }
 
-  #write(node: FakeNode, { correlation, hash, data }: MessageOf<'chunk_write'>, connection: Connection): void {
-    const refusal = this.refuses.get(node.id);
-    if (refusal !== undefined) {
-      this.refused++;
-      node.fail(connection, correlation, refusal);
+  #writeChunk(node: FakeNode, { correlation, hash, data }: MessageOf<'chunk_write'>, connection: Connection): void {
+    const code = this.rejectWith.get(node.id);
+    if (code !== undefined) {
+      this.rejectedCount++;
+      node.fail(connection, correlation, code);
       return;
     }
     const name = hash.toString('hex');
-    this.written.push([node.id, name]);
-    this.underWay_max = Math.max(this.underWay_max, ++this.#underWay);
+    this.chunkWrites.push([node.id, name]);
+    this.writesInFlight_max = Math.max(this.writesInFlight_max, ++this.#writesInFlight);
     const bytes = Buffer.from(data);
     if (!createHash('sha256').update(bytes).digest().equals(hash)) throw new Error('the chunk does not match its hash');
-    this.#after(() => {
+    this.#afterDiskDelay(() => {
       this.disk(node.id).set(name, bytes);
-      if (this.cutOff.has(node.id)) {
-        this.#underWay--;
+      if (this.isolatedNodes.has(node.id)) {
+        this.#writesInFlight--;
         node.fail(connection, correlation, 'TOO_FEW_COPIES');
         return;
       }
-      this.#after(() => {
-        this.#underWay--;
+      this.#afterDiskDelay(() => {
+        this.#writesInFlight--;
         // Its node was lost before it has passed the chunk on.
         if (!connection.isOpen) return;
         for (const { id } of this.#cluster.nodes) this.disk(id).set(name, bytes);
@@ -121,65 +121,67 @@ export class FakeFiles {
     });
   }
 
-  #give(node: FakeNode, { correlation, hash }: MessageOf<'chunk_read'>, connection: Connection): void {
+  #readChunk(node: FakeNode, { correlation, hash }: MessageOf<'chunk_read'>, connection: Connection): void {
     const name = hash.toString('hex');
-    const bytes = [node.id, ...this.disks.keys()].map((id) => this.disk(id).get(name)).find((one) => one !== undefined);
+    const bytes = [node.id, ...this.disks.keys()]
+      .map((id) => this.disk(id).get(name))
+      .find((item) => item !== undefined);
     if (bytes === undefined) {
       node.fail(connection, correlation, 'NO_COPY');
       return;
     }
-    this.asked_max = Math.max(this.asked_max, ++this.#asked);
-    this.#after(() => {
-      this.#asked--;
+    this.readsInFlight_max = Math.max(this.readsInFlight_max, ++this.#readsInFlight);
+    this.#afterDiskDelay(() => {
+      this.#readsInFlight--;
       connection.send({ kind: 'answer', correlation, value: bytes });
     });
   }
 
-  #spread({ correlation, root, size }: MessageOf<'chunks_spread'>, connection: Connection): void {
+  #reportHolders({ correlation, root, size }: MessageOf<'chunks_spread'>, connection: Connection): void {
     const holders = this.#cluster.nodes.filter(({ id }) =>
-      this.#hashes(id, root, size).every((one) => this.disk(id).has(one)),
+      this.#chunkHashesOf(id, root, size).every((item) => this.disk(id).has(item)),
     );
     connection.send({ kind: 'answer', correlation, value: [holders.map(({ id }) => id), 0] });
   }
 
   /** From then on its nodes add to files themselves, as those of the first releases cannot. */
-  append(): void {
+  enableAppends(): void {
     for (const node of this.#cluster.nodes) node.features = ['life:1', 'appends:1'];
   }
 
-  #append({ correlation, path, data }: MessageOf<'file_append'>, connection: Connection): void {
+  #appendToFile({ correlation, path, data }: MessageOf<'file_append'>, connection: Connection): void {
     this.appended.push(data.toString());
-    const { version = 0, root, size = 0 } = this.#newest(path) ?? {};
+    const { version = 0, root, size = 0 } = this.#latestVersion(path) ?? {};
     const before =
       root === undefined ? Buffer.alloc(0) : (this.disk('n1').get(root.toString('hex')) ?? Buffer.alloc(0));
     const all = Buffer.concat([before, data]);
     const name = createHash('sha256').update(all).digest();
     for (const disk of this.disks.values()) disk.set(name.toString('hex'), all);
-    const answer = size > CHUNK ? null : [version, name, all.length, null, null, [...this.disks.keys()], 0];
-    this.#after(() => connection.send({ kind: 'answer', correlation, value: answer }));
+    const response = size > CHUNK_BYTES ? null : [version, name, all.length, null, null, [...this.disks.keys()], 0];
+    this.#afterDiskDelay(() => connection.send({ kind: 'answer', correlation, value: response }));
   }
 
-  #hashes(id: string, root: Buffer, size: number): string[] {
+  #chunkHashesOf(id: string, root: Buffer, size: number): string[] {
     if (size === 0) return [];
     const name = root.toString('hex');
     const index = this.disk(id).get(name);
-    if (size <= CHUNK || index === undefined) return [name];
+    if (size <= CHUNK_BYTES || index === undefined) return [name];
     return [name, ...(index.toString('hex').match(new RegExp(`.{${2 * HASH_BYTES}}`, 'g')) ?? [])];
   }
 
-  #newest(path: string): Row | undefined {
+  #latestVersion(path: string): FileVersionRow | undefined {
     return this.rows.get(path)?.[0];
   }
 
-  #run(name: string, body: Buffer): Outcome | undefined {
+  #applyCommand(name: string, body: Buffer): FakeOutcome | undefined {
     if (name !== 'file.put' && name !== 'file.describe') return undefined;
     const argument = decode(body);
     const [file, description] =
       name === 'file.put' ? [argument as ArgumentOf<'file.put'>, undefined] : (argument as ArgumentOf<'file.describe'>);
     const [path, root, size, sha256, state, , , condition] = file;
-    const version = this.#newest(path)?.version ?? 0;
-    if (this.restages > 0) {
-      this.restages--;
+    const version = this.#latestVersion(path)?.version ?? 0;
+    if (this.restagesLeft > 0) {
+      this.restagesLeft--;
       return { ok: false, result: encode(['RESTAGE', 'too late in the fake', {}]) };
     }
     if (condition !== null && condition[1] !== version)
@@ -196,11 +198,12 @@ export class FakeFiles {
     return { ok: true, result: encode([row.version]) };
   }
 
-  #read({ operation, body, correlation }: MessageOf<'read'>, connection: Connection): boolean {
+  #serveRead({ operation, body, correlation }: MessageOf<'read'>, connection: Connection): boolean {
     const name = findOperation(operation)?.name;
     if (name !== 'file.find' && name !== 'file.look') return false;
     const [path, wanted] = decode(body) as ArgumentOf<'file.find'>;
-    const row = wanted === 0 ? this.#newest(path) : this.rows.get(path)?.find(({ version }) => version === wanted);
+    const row =
+      wanted === 0 ? this.#latestVersion(path) : this.rows.get(path)?.find(({ version }) => version === wanted);
     const nodes = this.#cluster.nodes.map(({ id }) => id);
     const found = row && [row.version, row.root, row.size, row.sha256, row.state, 0, nodes, []];
     const { term, index } = this.#cluster.groups.c;

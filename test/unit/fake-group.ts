@@ -4,19 +4,22 @@ import type { Envelope } from '../../protocol/envelope.js';
 import { parseFence } from '../../protocol/fence.js';
 import { DEFAULT_QUEUE, findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { FakeLockService } from './fake-lock-service.js';
-import { FakeWork } from './fake-work.js';
+import { FakeWorkQueues } from './fake-work.js';
 
 /** What a command came to. */
-export type Outcome = { ok: boolean; result: Buffer } | 'pending';
+export type FakeOutcome = { ok: boolean; result: Buffer } | 'pending';
 
 interface LaneState {
   last: number;
   confirmed: number;
-  replies: Map<number, Outcome>;
+  replies: Map<number, FakeOutcome>;
   /** Of pending commands, until confirmed. */
-  outcomes: Map<number, Outcome>;
+  outcomes: Map<number, FakeOutcome>;
   /** Queue and message by the number of the command that it is lent to. */
-  lent: Map<number, { readonly queue: string; readonly id: number; readonly body: Buffer; readonly waited: boolean }>;
+  unconfirmedDeliveries: Map<
+    number,
+    { readonly queue: string; readonly id: number; readonly body: Buffer; readonly waited: boolean }
+  >;
 }
 
 interface FakeQueue {
@@ -24,17 +27,17 @@ interface FakeQueue {
   readonly messages: { id: number; body: Buffer }[];
   /** All values that ever were, by their ids from 1. */
   readonly enqueued: unknown[];
-  waiters: Waiter[];
+  waiters: DequeueWaiter[];
 }
 
-interface Waiter {
+interface DequeueWaiter {
   readonly session: number;
   readonly lane: number;
-  readonly borrows: boolean;
+  readonly needsConfirmation: boolean;
 }
 
-const refusal = (code: string): Outcome => ({ ok: false, result: encode([code, `${code} in the fake`, {}]) });
-const result = (value: unknown): Outcome => ({ ok: true, result: encode(value) });
+const rejection = (code: string): FakeOutcome => ({ ok: false, result: encode([code, `${code} in the fake`, {}]) });
+const result = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
 
 /** A group. */
 export class FakeGroup {
@@ -48,23 +51,23 @@ export class FakeGroup {
   /** Values in the order in which they were enqueued, whatever the queue. */
   readonly enqueued: unknown[] = [];
   /** [operation name, session, lane] of everything that ran, voids and confirmations too. */
-  readonly ran: [string, number, number][] = [];
+  readonly executed: [string, number, number][] = [];
   /** Their fences, '' where there was none. */
   readonly fences: string[] = [];
   /** Greatest token seen, by lock. */
-  readonly seen = new Map<string, number>();
+  readonly highestTokens = new Map<string, number>();
   readonly confirmedOutcomes: number[] = [];
   readonly locks = new FakeLockService(
     () => this.index,
     (session, lane, outcome) => this.#settle({ session, lane }, outcome),
   );
-  readonly work = new FakeWork((session, lane, outcome) => this.#settle({ session, lane }, outcome));
+  readonly work = new FakeWorkQueues((session, lane, outcome) => this.#settle({ session, lane }, outcome));
   /** Runs what no other part of the fake knows; undefined for what it does not know either. */
-  run: (name: string, body: Buffer) => Outcome | undefined = () => undefined;
+  run: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
   /** How long the command that was applied last may wait, when that is pending, ms. */
   wait_ms = 0;
   /** A pending command has its outcome. */
-  settle: (session: number, lane: number, outcome: Outcome) => void = () => {};
+  settle: (session: number, lane: number, outcome: FakeOutcome) => void = () => {};
 
   constructor(name: string) {
     this.name = name;
@@ -78,7 +81,7 @@ export class FakeGroup {
   }
 
   /** Applies a command: what a replica does when the entry is committed. */
-  apply(command: Envelope): Outcome {
+  apply(command: Envelope): FakeOutcome {
     this.index++;
     const { session, lane: number } = command;
     if (session === 0) {
@@ -89,12 +92,13 @@ export class FakeGroup {
     const lane = this.#lane(session);
     for (let n = lane.confirmed + 1; n <= command.confirmed; n++) lane.replies.delete(n);
     lane.confirmed = Math.max(lane.confirmed, command.confirmed);
-    for (const [n, { waited }] of lane.lent) if (!waited && n <= lane.confirmed) lane.lent.delete(n);
-    if (number <= lane.last) return this.#repeat(lane, command);
-    if (number > lane.last + 1) return refusal('LANE_GAP');
-    if (number > lane.confirmed + 1024) return refusal('WINDOW_FULL');
+    for (const [n, { waited }] of lane.unconfirmedDeliveries)
+      if (!waited && n <= lane.confirmed) lane.unconfirmedDeliveries.delete(n);
+    if (number <= lane.last) return this.#handleDuplicate(lane, command);
+    if (number > lane.last + 1) return rejection('LANE_GAP');
+    if (number > lane.confirmed + 1024) return rejection('WINDOW_FULL');
     lane.last = number;
-    const outcome = this.#run(lane, command);
+    const outcome = this.#execute(lane, command);
     if (number > lane.confirmed) lane.replies.set(number, outcome);
     if (outcome === 'pending') lane.outcomes.set(number, 'pending');
     return outcome;
@@ -103,75 +107,75 @@ export class FakeGroup {
   /** The wait of a pending command is over. */
   timeOut(session: number, lane: number): void {
     this.locks.timeOut(session, lane);
-    const waiting = this.#leave((one) => one.session === session && one.lane === lane);
+    const waiting = this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === lane);
     for (const waiter of waiting) this.#settle(waiter, result(null));
-    if (this.work.leave(session, lane)) this.#settle({ session, lane }, result([]));
+    if (this.work.removeWaiter(session, lane)) this.#settle({ session, lane }, result([]));
   }
 
   /** Ends a session here. */
-  end(session: number): void {
+  endSession(session: number): void {
     this.lanes.delete(session);
     this.sessions.delete(session);
-    this.locks.end(session);
-    this.work.end(session);
-    this.#leave((one) => one.session === session);
+    this.locks.endSession(session);
+    this.work.endSession(session);
+    this.#removeWaiters((candidate) => candidate.session === session);
   }
 
   /** Takes waiters out of their lines. */
-  #leave(goes: (waiter: { session: number; lane: number }) => boolean): { session: number; lane: number }[] {
-    const gone = [...this.#queues.values()].flatMap(({ waiters }) => waiters.filter(goes));
-    for (const queue of this.#queues.values()) queue.waiters = queue.waiters.filter((one) => !goes(one));
-    return gone;
+  #removeWaiters(matches: (waiter: { session: number; lane: number }) => boolean): { session: number; lane: number }[] {
+    const removed = [...this.#queues.values()].flatMap(({ waiters }) => waiters.filter(matches));
+    for (const queue of this.#queues.values()) queue.waiters = queue.waiters.filter((candidate) => !matches(candidate));
+    return removed;
   }
 
   #lane(session: number): LaneState {
     let lane = this.lanes.get(session);
     if (lane === undefined) {
-      lane = { last: 0, confirmed: 0, replies: new Map(), outcomes: new Map(), lent: new Map() };
+      lane = { last: 0, confirmed: 0, replies: new Map(), outcomes: new Map(), unconfirmedDeliveries: new Map() };
       this.lanes.set(session, lane);
     }
     return lane;
   }
 
-  #repeat(lane: LaneState, command: Envelope): Outcome {
+  #handleDuplicate(lane: LaneState, command: Envelope): FakeOutcome {
     const { session, lane: number } = command;
     const outcome = lane.outcomes.get(number);
-    const lent = lane.lent.get(number);
-    if (command.operation === OPERATIONS['lane.void'].number && this.work.isLent(session, number)) {
-      this.work.void(session, number);
-      (lane.outcomes.has(number) ? lane.outcomes : lane.replies).set(number, refusal('VOID'));
+    const lent = lane.unconfirmedDeliveries.get(number);
+    if (command.operation === OPERATIONS['lane.void'].number && this.work.hasUnconfirmedDelivery(session, number)) {
+      this.work.cancel(session, number);
+      (lane.outcomes.has(number) ? lane.outcomes : lane.replies).set(number, rejection('VOID'));
     }
     if (lent !== undefined && command.operation === OPERATIONS['lane.void'].number) {
-      lane.lent.delete(number);
+      lane.unconfirmedDeliveries.delete(number);
       this.queue(lent.queue).messages.unshift(lent);
-      (lent.waited ? lane.outcomes : lane.replies).set(number, refusal('VOID'));
+      (lent.waited ? lane.outcomes : lane.replies).set(number, rejection('VOID'));
     }
     if (outcome === 'pending' && command.operation === OPERATIONS['lane.void'].number) {
-      this.#leave((one) => one.session === session && one.lane === number);
+      this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === number);
       this.locks.abandon(session, number);
-      this.work.void(session, number);
-      lane.outcomes.set(number, refusal('VOID'));
+      this.work.cancel(session, number);
+      lane.outcomes.set(number, rejection('VOID'));
     }
-    return lane.outcomes.get(number) ?? lane.replies.get(number) ?? refusal('LANE_FORGOTTEN');
+    return lane.outcomes.get(number) ?? lane.replies.get(number) ?? rejection('LANE_FORGOTTEN');
   }
 
-  #run(lane: LaneState, command: Envelope): Outcome {
+  #execute(lane: LaneState, command: Envelope): FakeOutcome {
     const name = findOperation(command.operation)?.name ?? '';
-    this.ran.push([name, command.session, command.lane]);
+    this.executed.push([name, command.session, command.lane]);
     this.fences.push(command.fence);
     const fence = parseFence(command.fence);
     if (fence !== undefined) {
-      if (fence.token < (this.seen.get(fence.lock) ?? 0)) return refusal('FENCED');
-      this.seen.set(fence.lock, fence.token);
+      if (fence.token < (this.highestTokens.get(fence.lock) ?? 0)) return rejection('FENCED');
+      this.highestTokens.set(fence.lock, fence.token);
       if (name === 'queue.size') return result(this.queue(command.name).messages.length);
     }
     switch (name) {
       case 'lane.void':
-        return refusal('VOID');
+        return rejection('VOID');
       case 'lane.confirm':
         for (const number of (decode(command.body) as [number[]])[0]) {
-          lane.lent.delete(number);
-          this.work.confirmed(command.session, number);
+          lane.unconfirmedDeliveries.delete(number);
+          this.work.confirmDelivery(command.session, number);
           if (lane.outcomes.get(number) !== 'pending' && lane.outcomes.delete(number))
             this.confirmedOutcomes.push(number);
         }
@@ -179,32 +183,33 @@ export class FakeGroup {
       case 'session.close': {
         const [session] = decode(command.body) as [number];
         this.sessions.delete(session);
-        this.locks.end(session);
+        this.locks.endSession(session);
         return result(true);
       }
       case 'queue.enqueue':
         return result(this.#enqueue(command.name, (decode(command.body) as [Buffer])[0]));
       case 'queue.produce': {
         // Those who consume find them in `work`, those who dequeue here.
-        const worked = this.work.apply(name, command.name, command.session, command.lane, command.body);
-        if (worked === undefined || worked === 'pending' || !worked.ok) return worked ?? refusal('UNKNOWN_COMMAND');
-        const [products] = decode(command.body) as [[Buffer][]];
-        return result(products.map(([body]) => [this.#enqueue(command.name, body), false]));
+        const workOutcome = this.work.apply(name, command.name, command.session, command.lane, command.body);
+        if (workOutcome === undefined || workOutcome === 'pending' || !workOutcome.ok)
+          return workOutcome ?? rejection('UNKNOWN_COMMAND');
+        const [newMessages] = decode(command.body) as [[Buffer][]];
+        return result(newMessages.map(([body]) => [this.#enqueue(command.name, body), false]));
       }
       case 'queue.take':
       case 'queue.dequeue':
         return this.#dequeue(lane, command, name === 'queue.take');
       default: {
-        const worked = this.work.apply(name, command.name, command.session, command.lane, command.body);
-        if (worked !== undefined) {
-          if (worked === 'pending') this.wait_ms = (decode(command.body) as number[])[1] ?? 0;
-          return worked;
+        const workOutcome = this.work.apply(name, command.name, command.session, command.lane, command.body);
+        if (workOutcome !== undefined) {
+          if (workOutcome === 'pending') this.wait_ms = (decode(command.body) as number[])[1] ?? 0;
+          return workOutcome;
         }
-        const other = this.run(name, command.body);
-        if (other !== undefined) return other;
+        const hookOutcome = this.run(name, command.body);
+        if (hookOutcome !== undefined) return hookOutcome;
         const ran = this.locks.apply(name, command.session, command.lane, command.body);
         this.wait_ms = ran?.wait_ms ?? 0;
-        return ran?.outcome ?? refusal('UNKNOWN_COMMAND');
+        return ran?.outcome ?? rejection('UNKNOWN_COMMAND');
       }
     }
   }
@@ -218,26 +223,28 @@ export class FakeGroup {
     const waiter = queue.waiters.shift();
     if (waiter === undefined) queue.messages.push({ id, body });
     else {
-      if (waiter.borrows) this.#lane(waiter.session).lent.set(waiter.lane, { queue: name, id, body, waited: true });
+      if (waiter.needsConfirmation)
+        this.#lane(waiter.session).unconfirmedDeliveries.set(waiter.lane, { queue: name, id, body, waited: true });
       this.#settle(waiter, result([id, body]));
     }
     return id;
   }
 
-  #dequeue(lane: LaneState, command: Envelope, borrows: boolean): Outcome {
+  #dequeue(lane: LaneState, command: Envelope, needsConfirmation: boolean): FakeOutcome {
     const queue = this.queue(command.name);
     const message = queue.messages.shift();
     if (message !== undefined) {
-      if (borrows) lane.lent.set(command.lane, { queue: command.name, ...message, waited: false });
+      if (needsConfirmation)
+        lane.unconfirmedDeliveries.set(command.lane, { queue: command.name, ...message, waited: false });
       return result([message.id, message.body]);
     }
     this.wait_ms = (decode(command.body) as [number])[0];
     if (this.wait_ms === 0) return result(null);
-    queue.waiters.push({ session: command.session, lane: command.lane, borrows });
+    queue.waiters.push({ session: command.session, lane: command.lane, needsConfirmation });
     return 'pending';
   }
 
-  #settle(waiter: { session: number; lane: number } | undefined, outcome: Outcome): void {
+  #settle(waiter: { session: number; lane: number } | undefined, outcome: FakeOutcome): void {
     if (waiter === undefined) return;
     this.lanes.get(waiter.session)?.outcomes.set(waiter.lane, outcome);
     this.settle(waiter.session, waiter.lane, outcome);

@@ -1,65 +1,65 @@
 /** Locks and semaphores of a fake cluster: enough of them to see what the client library makes of what they answer. */
 import { decode, encode } from '../../protocol/codec.js';
 import { LOCK_EVENT_KINDS, LOCK_MODES } from '../../protocol/services/locks.js';
-import type { Outcome } from './fake-group.js';
+import type { FakeOutcome } from './fake-group.js';
 
-interface Hold {
+interface FakeHold {
   readonly session: number;
   readonly owner: number;
   mode: number;
   count: number;
 }
 
-interface Row {
+interface LockRow {
   token: number;
-  holds: Hold[];
+  holds: FakeHold[];
 }
 
 /** A command that waits. */
-interface Waiter {
+interface LockWaiter {
   readonly session: number;
   readonly lane: number;
   /** What it comes to, or undefined while it has to wait. */
-  readonly attempt: () => Outcome | undefined;
+  readonly attempt: () => FakeOutcome | undefined;
   /** When the wait is over. */
-  readonly late: Outcome;
+  readonly timeoutOutcome: FakeOutcome;
   /** It stands in line: nobody who comes later is served before it. */
-  readonly inLine: boolean;
+  readonly isQueued: boolean;
 }
 
-type NewsRow = [seq: number, kind: number, owner: number, lock: string, token: number, ms: number];
+type LockEventRow = [seq: number, kind: number, owner: number, lock: string, token: number, ms: number];
 
-const result = (value: unknown): Outcome => ({ ok: true, result: encode(value) });
-const refusal = (code: string, details: object = {}): Outcome => ({
+const result = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
+const rejection = (code: string, details: object = {}): FakeOutcome => ({
   ok: false,
   result: encode([code, `${code} in the fake`, details]),
 });
 
 /** The locks. First come, first served, over all of them. */
 export class FakeLockService {
-  readonly rows = new Map<string, Row>();
+  readonly rows = new Map<string, LockRow>();
   readonly permits = new Map<string, { limit: number; held: Map<string, number> }>();
   /** [operation, owner, lock or locks] of all that ran, in order. */
-  readonly ran: [name: string, owner: number, about: unknown][] = [];
+  readonly executed: [name: string, owner: number, target: unknown][] = [];
   /** `birth` of each acquire. */
   readonly births: number[] = [];
   /** Refuses the next acquire or convert with this. */
-  refuses: { code: string; details: object } | undefined;
-  readonly #settle: (session: number, lane: number, outcome: Outcome) => void;
+  rejectNextWith: { code: string; details: object } | undefined;
+  readonly #settle: (session: number, lane: number, outcome: FakeOutcome) => void;
   readonly #index: () => number;
-  #waiters: Waiter[] = [];
-  readonly #news = new Map<number, NewsRow[]>();
+  #waiters: LockWaiter[] = [];
+  readonly #eventsBySession = new Map<number, LockEventRow[]>();
   /** The greatest number of its news, by session. */
-  readonly #told = new Map<number, number>();
+  readonly #lastEventSequence = new Map<number, number>();
 
-  constructor(index: () => number, settle: (session: number, lane: number, outcome: Outcome) => void) {
+  constructor(index: () => number, settle: (session: number, lane: number, outcome: FakeOutcome) => void) {
     this.#index = index;
     this.#settle = settle;
   }
 
   /** How many wait for a lock or permits. */
   get waiting(): number {
-    return this.#waiters.filter(({ inLine }) => inLine).length;
+    return this.#waiters.filter(({ isQueued }) => isQueued).length;
   }
 
   /** How many times anybody holds the lock. */
@@ -73,12 +73,17 @@ export class FakeLockService {
   }
 
   /** Runs a command; undefined when it is none of these. `wait_ms` above 0 is the caller's to count. */
-  apply(name: string, session: number, lane: number, body: Buffer): { outcome: Outcome; wait_ms: number } | undefined {
+  apply(
+    name: string,
+    session: number,
+    lane: number,
+    body: Buffer,
+  ): { outcome: FakeOutcome; wait_ms: number } | undefined {
     const argument = decode(body) as unknown[];
-    const now = (outcome: Outcome) => ({ outcome, wait_ms: 0 });
+    const immediate = (outcome: FakeOutcome) => ({ outcome, wait_ms: 0 });
     switch (name) {
       case 'lock.acquire': {
-        const [owner, asked, wait_ms, , , birth] = argument as [
+        const [owner, requested, wait_ms, , , birth] = argument as [
           number,
           [string, number][],
           number,
@@ -86,45 +91,46 @@ export class FakeLockService {
           number,
           number,
         ];
-        this.ran.push([name, owner, asked.map(([lock]) => lock)]);
+        this.executed.push([name, owner, requested.map(([lock]) => lock)]);
         this.births.push(birth);
-        const attempt = () => this.#acquire(session, owner, asked);
-        return this.#wait(session, lane, wait_ms, attempt);
+        const attempt = () => this.#acquire(session, owner, requested);
+        return this.#attemptOrWait(session, lane, wait_ms, attempt);
       }
       case 'lock.convert': {
         const [owner, lock, mode, wait_ms] = argument as [number, string, number, number, number];
-        this.ran.push([name, owner, [lock, mode]]);
-        return this.#wait(session, lane, wait_ms, () => this.#convert(session, owner, lock, mode));
+        this.executed.push([name, owner, [lock, mode]]);
+        return this.#attemptOrWait(session, lane, wait_ms, () => this.#convert(session, owner, lock, mode));
       }
       case 'lock.release': {
         const [owner, lock, , count] = argument as [number, string, number, number];
-        this.ran.push([name, owner, lock]);
-        return now(this.#release(session, owner, lock, count));
+        this.executed.push([name, owner, lock]);
+        return immediate(this.#release(session, owner, lock, count));
       }
       case 'lock.news': {
         const [confirmed, wait_ms] = argument as [number, number];
-        this.#news.set(
+        this.#eventsBySession.set(
           session,
-          (this.#news.get(session) ?? []).filter(([seq]) => seq > confirmed),
+          (this.#eventsBySession.get(session) ?? []).filter(([seq]) => seq > confirmed),
         );
         const attempt = () => {
-          const rows = this.#news.get(session) ?? [];
+          const rows = this.#eventsBySession.get(session) ?? [];
           return rows.length > 0 ? result(rows) : undefined;
         };
         return {
-          outcome: attempt() ?? this.#line({ session, lane, attempt, late: result([]), inLine: false }),
+          outcome:
+            attempt() ?? this.#addWaiter({ session, lane, attempt, timeoutOutcome: result([]), isQueued: false }),
           wait_ms,
         };
       }
       case 'sem.acquire': {
         const [owner, sem, wanted, wait_ms] = argument as [number, string, number, number];
-        this.ran.push([name, owner, sem]);
-        return this.#wait(session, lane, wait_ms, () => this.#take(session, owner, sem, wanted));
+        this.executed.push([name, owner, sem]);
+        return this.#attemptOrWait(session, lane, wait_ms, () => this.#acquirePermits(session, owner, sem, wanted));
       }
       case 'sem.release': {
-        const [owner, sem, given] = argument as [number, string, number];
-        this.ran.push([name, owner, sem]);
-        return now(this.#giveBack(session, owner, sem, given));
+        const [owner, sem, releasedCount] = argument as [number, string, number];
+        this.executed.push([name, owner, sem]);
+        return immediate(this.#releasePermits(session, owner, sem, releasedCount));
       }
       default:
         return undefined;
@@ -134,61 +140,62 @@ export class FakeLockService {
   /** A waiting command was given up; false when it does not wait here. */
   abandon(session: number, lane: number): boolean {
     const before = this.#waiters.length;
-    this.#waiters = this.#waiters.filter((one) => one.session !== session || one.lane !== lane);
+    this.#waiters = this.#waiters.filter((item) => item.session !== session || item.lane !== lane);
     return this.#waiters.length < before;
   }
 
   /** The wait of a command is over. */
   timeOut(session: number, lane: number): void {
-    const waiter = this.#waiters.find((one) => one.session === session && one.lane === lane);
-    if (waiter !== undefined && this.abandon(session, lane)) this.#settle(session, lane, waiter.late);
+    const waiter = this.#waiters.find((item) => item.session === session && item.lane === lane);
+    if (waiter !== undefined && this.abandon(session, lane)) this.#settle(session, lane, waiter.timeoutOutcome);
   }
 
   /** A session has ended, and all that it held with it. */
-  end(session: number): void {
-    this.#waiters = this.#waiters.filter((one) => one.session !== session);
+  endSession(session: number): void {
+    this.#waiters = this.#waiters.filter((item) => item.session !== session);
     for (const row of this.rows.values()) row.holds = row.holds.filter((hold) => hold.session !== session);
     for (const { held } of this.permits.values())
       for (const key of held.keys()) if (key.startsWith(`${session} `)) held.delete(key);
-    this.#scan();
+    this.#serveWaiters();
   }
 
   /** Takes a lock away from whoever holds it, or only tells that it is asked for. */
-  befall(kind: keyof typeof LOCK_EVENT_KINDS, lock: string, ms = 0): void {
+  injectEvent(kind: keyof typeof LOCK_EVENT_KINDS, lock: string, ms = 0): void {
     const row = this.rows.get(lock);
     if (row === undefined) return;
     for (const { session, owner } of row.holds) {
-      const seq = (this.#told.get(session) ?? 0) + 1;
-      this.#told.set(session, seq);
-      const news: NewsRow = [seq, LOCK_EVENT_KINDS[kind], owner, lock, row.token, ms];
-      this.#news.set(session, [...(this.#news.get(session) ?? []), news]);
+      const seq = (this.#lastEventSequence.get(session) ?? 0) + 1;
+      this.#lastEventSequence.set(session, seq);
+      const event: LockEventRow = [seq, LOCK_EVENT_KINDS[kind], owner, lock, row.token, ms];
+      this.#eventsBySession.set(session, [...(this.#eventsBySession.get(session) ?? []), event]);
     }
     if (kind !== 'asked') {
       row.holds = [];
       row.token = this.#index();
     }
-    this.#scan();
+    this.#serveWaiters();
   }
 
-  #wait(session: number, lane: number, wait_ms: number, attempt: () => Outcome | undefined) {
-    const { refuses } = this;
-    this.refuses = undefined;
-    if (refuses !== undefined) return { outcome: refusal(refuses.code, refuses.details), wait_ms: 0 };
-    const outcome = wait_ms > 0 && this.#waiters.some(({ inLine }) => inLine) ? undefined : attempt();
+  #attemptOrWait(session: number, lane: number, wait_ms: number, attempt: () => FakeOutcome | undefined) {
+    const { rejectNextWith } = this;
+    this.rejectNextWith = undefined;
+    if (rejectNextWith !== undefined)
+      return { outcome: rejection(rejectNextWith.code, rejectNextWith.details), wait_ms: 0 };
+    const outcome = wait_ms > 0 && this.#waiters.some(({ isQueued }) => isQueued) ? undefined : attempt();
     if (outcome !== undefined) return { outcome, wait_ms: 0 };
-    if (wait_ms === 0) return { outcome: refusal('WOULD_BLOCK'), wait_ms: 0 };
-    this.#line({ session, lane, attempt, late: refusal('LOCK_TIMEOUT'), inLine: true });
-    this.#scan();
+    if (wait_ms === 0) return { outcome: rejection('WOULD_BLOCK'), wait_ms: 0 };
+    this.#addWaiter({ session, lane, attempt, timeoutOutcome: rejection('LOCK_TIMEOUT'), isQueued: true });
+    this.#serveWaiters();
     return { outcome: 'pending' as const, wait_ms };
   }
 
-  #line(waiter: Waiter): 'pending' {
+  #addWaiter(waiter: LockWaiter): 'pending' {
     this.#waiters.push(waiter);
     return 'pending';
   }
 
   /** Serves in order whoever can be served: `apply` has noted by then that the command is pending. */
-  #scan(): void {
+  #serveWaiters(): void {
     queueMicrotask(() => {
       for (const { session, lane, attempt } of [...this.#waiters]) {
         const outcome = attempt();
@@ -197,17 +204,17 @@ export class FakeLockService {
     });
   }
 
-  #row(lock: string): Row {
+  #rowOf(lock: string): LockRow {
     const row = this.rows.get(lock) ?? { token: this.#index(), holds: [] };
     this.rows.set(lock, row);
     return row;
   }
 
-  #acquire(session: number, owner: number, asked: [string, number][]): Outcome | undefined {
-    if (!asked.every(([lock, mode]) => this.#free(lock, mode, session, owner))) return undefined;
+  #acquire(session: number, owner: number, requested: [string, number][]): FakeOutcome | undefined {
+    if (!requested.every(([lock, mode]) => this.#isCompatible(lock, mode, session, owner))) return undefined;
     return result(
-      asked.map(([lock, mode]) => {
-        const row = this.#row(lock);
+      requested.map(([lock, mode]) => {
+        const row = this.#rowOf(lock);
         let own = row.holds.find((hold) => hold.session === session && hold.owner === owner);
         if (own === undefined) {
           own = { session, owner, mode: 0, count: 0 };
@@ -221,30 +228,30 @@ export class FakeLockService {
     );
   }
 
-  #convert(session: number, owner: number, lock: string, mode: number): Outcome | undefined {
-    const row = this.#row(lock);
+  #convert(session: number, owner: number, lock: string, mode: number): FakeOutcome | undefined {
+    const row = this.#rowOf(lock);
     const own = row.holds.find((hold) => hold.session === session && hold.owner === owner);
-    if (own === undefined) return refusal('NOT_HOLDER');
-    if (mode > own.mode && !this.#free(lock, mode, session, owner)) return undefined;
+    if (own === undefined) return rejection('NOT_HOLDER');
+    if (mode > own.mode && !this.#isCompatible(lock, mode, session, owner)) return undefined;
     if ((mode === LOCK_MODES.x) !== (own.mode === LOCK_MODES.x)) row.token = this.#index();
     own.mode = mode;
-    this.#scan();
+    this.#serveWaiters();
     return result([lock, mode, row.token]);
   }
 
-  #release(session: number, owner: number, lock: string, count: number): Outcome {
-    const row = this.#row(lock);
+  #release(session: number, owner: number, lock: string, count: number): FakeOutcome {
+    const row = this.#rowOf(lock);
     const own = row.holds.find((hold) => hold.session === session && hold.owner === owner);
-    if (own === undefined) return refusal('NOT_HOLDER');
+    if (own === undefined) return rejection('NOT_HOLDER');
     own.count -= count;
     if (own.count <= 0) row.holds = row.holds.filter((hold) => hold !== own);
-    this.#scan();
+    this.#serveWaiters();
     return result([own.mode, Math.max(0, own.count), row.token]);
   }
 
-  #free(lock: string, mode: number, session: number, owner: number): boolean {
+  #isCompatible(lock: string, mode: number, session: number, owner: number): boolean {
     const { s, u } = LOCK_MODES;
-    return this.#row(lock).holds.every(
+    return this.#rowOf(lock).holds.every(
       (hold) =>
         (hold.session === session && hold.owner === owner) ||
         (hold.mode === s && mode <= u) ||
@@ -252,20 +259,20 @@ export class FakeLockService {
     );
   }
 
-  #take(session: number, owner: number, name: string, wanted: number): Outcome | undefined {
+  #acquirePermits(session: number, owner: number, name: string, wanted: number): FakeOutcome | undefined {
     const sem = this.permits.get(name);
-    if (sem === undefined) return refusal('NO_SUCH_SEMAPHORE');
-    const free = sem.limit - [...sem.held.values()].reduce((sum, one) => sum + one, 0);
+    if (sem === undefined) return rejection('NO_SUCH_SEMAPHORE');
+    const free = sem.limit - [...sem.held.values()].reduce((sum, item) => sum + item, 0);
     if (free < wanted) return undefined;
     sem.held.set(`${session} ${owner}`, wanted);
     return result([sem.limit, free - wanted, wanted]);
   }
 
-  #giveBack(session: number, owner: number, name: string, given: number): Outcome {
+  #releasePermits(session: number, owner: number, name: string, releasedCount: number): FakeOutcome {
     const sem = this.permits.get(name);
-    if (sem?.held.get(`${session} ${owner}`) !== given) return refusal('NOT_HOLDER');
+    if (sem?.held.get(`${session} ${owner}`) !== releasedCount) return rejection('NOT_HOLDER');
     sem.held.delete(`${session} ${owner}`);
-    this.#scan();
+    this.#serveWaiters();
     return result([sem.limit, sem.limit, 0]);
   }
 }

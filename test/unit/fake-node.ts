@@ -6,8 +6,8 @@ import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import type { FakeCluster, View } from './fake-cluster.js';
-import type { FakeGroup, Outcome } from './fake-group.js';
+import type { FakeCluster, LeaderView } from './fake-cluster.js';
+import type { FakeGroup, FakeOutcome } from './fake-group.js';
 
 /** A node of the fake cluster. */
 export class FakeNode {
@@ -15,11 +15,11 @@ export class FakeNode {
   readonly address: string;
   readonly cluster: FakeCluster;
   readonly connections = new Set<Connection>();
-  readonly view = new Map<string, View>();
+  readonly view = new Map<string, LeaderView>();
   /** Groups of which it has a replica. */
-  readonly has = new Set(['c']);
+  readonly replicaGroups = new Set(['c']);
   /** The members that it names, or all; and how new they are, 0 when it does not know. */
-  tells: readonly string[] | undefined;
+  reportedMembers: readonly string[] | undefined;
   map = 0;
   /** As SIGSTOP leaves it. */
   stopped = false;
@@ -28,16 +28,16 @@ export class FakeNode {
   /** Looks at each message first; true when it has dealt with it. */
   intercept: (message: Message, connection: Connection) => boolean = () => false;
   /** Refuses each hello with this code. */
-  refuses: ErrorCode | undefined;
+  rejectHelloWith: ErrorCode | undefined;
   /** The full name of another cluster, whose node answers at this address instead. */
-  namesake: string | undefined;
+  foreignCluster: string | undefined;
   /** What it says of itself in its welcome; the first release says nothing. */
   features = ['life:1'];
   /** Messages received, by kind. */
   readonly received: Message[] = [];
   readonly subscribers = new Map<Connection, number>();
   /** The connection that last carried a command of a session, by group and session. */
-  readonly #carriers = new Map<string, Connection>();
+  readonly #sessionConnections = new Map<string, Connection>();
   #sequence = 0;
 
   constructor(cluster: FakeCluster, id: string, address: string) {
@@ -48,20 +48,20 @@ export class FakeNode {
   }
 
   listen(): void {
-    const { world } = this.cluster;
-    world.network.listen(
+    const { env } = this.cluster;
+    env.network.listen(
       this.address,
       (socket) =>
         Connection.accept(
           socket,
-          world.outside,
-          { authorize: (hello) => this.#judge(hello) },
+          env.externalScheduler,
+          { authorize: (hello) => this.#checkHello(hello) },
           {
             onReady: (connection) => {
               this.connections.add(connection);
-              this.#tellLeaders(connection);
+              this.#sendLeaders(connection);
             },
-            onMessage: (connection, message) => this.#message(connection, message),
+            onMessage: (connection, message) => this.#onMessage(connection, message),
             onClose: (connection) => {
               this.connections.delete(connection);
               this.subscribers.delete(connection);
@@ -75,37 +75,37 @@ export class FakeNode {
   /** Stops as by SIGSTOP. */
   stop(): void {
     this.stopped = true;
-    this.cluster.world.stop(this.address);
+    this.cluster.env.pauseHost(this.address);
   }
 
   /** Goes on as by SIGCONT, and soon hears what it missed. */
-  go(): void {
+  resume(): void {
     this.stopped = false;
-    this.cluster.world.go(this.address);
-    this.cluster.world.outside.after(5, () => {
-      for (const { name, term, leader } of Object.values(this.cluster.groups)) this.learn(name, { term, leader });
+    this.cluster.env.resumeHost(this.address);
+    this.cluster.env.externalScheduler.after(5, () => {
+      for (const { name, term, leader } of Object.values(this.cluster.groups)) this.learnLeader(name, { term, leader });
     });
   }
 
-  cut(): void {
-    this.cluster.world.cut(this.address);
+  resetConnections(): void {
+    this.cluster.env.resetConnections(this.address);
   }
 
   kill(): void {
     this.connections.clear();
     this.subscribers.clear();
-    this.cluster.world.kill(this.address);
+    this.cluster.env.kill(this.address);
   }
 
   /** Hears who leads, and tells its clients. */
-  learn(group: string, view: View): void {
+  learnLeader(group: string, view: LeaderView): void {
     const known = this.view.get(group);
     if (known?.term === view.term && known.leader === view.leader) return;
     this.view.set(group, view);
-    for (const connection of this.connections) this.#tellLeaders(connection);
+    for (const connection of this.connections) this.#sendLeaders(connection);
   }
 
-  reply(connection: Connection, correlation: number, envelope: Envelope, outcome: Outcome): void {
+  reply(connection: Connection, correlation: number, envelope: Envelope, outcome: FakeOutcome): void {
     if (this.mute) return;
     const { group } = envelope;
     const { term, index } = this.cluster.group(group);
@@ -117,8 +117,8 @@ export class FakeNode {
     connection.send({ kind: 'failure', correlation, code, message: `${code} in the fake`, definite, details });
   }
 
-  pushOutcome(group: FakeGroup, session: number, lane: number, outcome: Outcome): void {
-    const connection = this.#carriers.get(`${group.name} ${session}`);
+  pushOutcome(group: FakeGroup, session: number, lane: number, outcome: FakeOutcome): void {
+    const connection = this.#sessionConnections.get(`${group.name} ${session}`);
     if (outcome === 'pending' || this.mute || this.stopped) return;
     const { name, term, index } = group;
     connection?.send({ kind: 'outcome', group: name, session, lane, term, index, ...outcome });
@@ -130,17 +130,17 @@ export class FakeNode {
       connection.send({ kind: 'status', sequence: ++this.#sequence, whole, state });
   }
 
-  #judge({ to, cluster }: MessageOf<'hello'>): MessageOf<'welcome'> | ConcordError {
+  #checkHello({ to, cluster }: MessageOf<'hello'>): MessageOf<'welcome'> | ConcordError {
     if (cluster.includes('#') && this.cluster.name.includes('#') && cluster !== this.cluster.name)
       return new ConcordError('WRONG_CLUSTER');
     if (to !== '' && to !== this.id) return new ConcordError('UNREACHABLE');
-    if (this.refuses !== undefined) return new ConcordError(this.refuses);
+    if (this.rejectHelloWith !== undefined) return new ConcordError(this.rejectHelloWith);
     return {
       kind: 'welcome',
       protocol: PROTOCOL_VERSION,
-      cluster: this.namesake ?? this.cluster.name,
+      cluster: this.foreignCluster ?? this.cluster.name,
       id: this.id,
-      incarnation: this.namesake ?? 'x',
+      incarnation: this.foreignCluster ?? 'x',
       bootstrapped: false,
       address: this.address,
       features: this.features,
@@ -149,31 +149,31 @@ export class FakeNode {
     };
   }
 
-  #tellLeaders(connection: Connection): void {
-    const members = this.cluster.nodes.filter(({ id }) => this.tells?.includes(id) ?? true);
+  #sendLeaders(connection: Connection): void {
+    const members = this.cluster.nodes.filter(({ id }) => this.reportedMembers?.includes(id) ?? true);
     connection.send({
       kind: 'leaders',
       members: members.map(({ id, address }) => [id, address]),
       groups: [...this.view].flatMap(([group, { term, leader }]) =>
-        this.has.has(group) ? [[group, term, leader] as const] : [],
+        this.replicaGroups.has(group) ? [[group, term, leader] as const] : [],
       ),
-      shards: this.cluster.counted ? this.cluster.shards.length : 0,
+      shards: this.cluster.knowsShardCount ? this.cluster.shards.length : 0,
       map: this.map,
     });
   }
 
-  #message(connection: Connection, message: Message): void {
+  #onMessage(connection: Connection, message: Message): void {
     this.received.push(message);
     if (this.intercept(message, connection)) return;
     switch (message.kind) {
       case 'command':
-        this.#command(connection, message);
+        this.#onCommand(connection, message);
         return;
       case 'read':
-        this.#read(connection, message);
+        this.#onRead(connection, message);
         return;
       case 'keepalive':
-        if (!this.#refused(connection, message.correlation, 'c')) {
+        if (!this.#rejectUnlessLeader(connection, message.correlation, 'c')) {
           if (this.cluster.groups.c.sessions.has(message.session))
             connection.send({ kind: 'answer', correlation: message.correlation, value: true });
           else this.fail(connection, message.correlation, 'SESSION_EXPIRED');
@@ -202,16 +202,16 @@ export class FakeNode {
     }
   }
 
-  #command(connection: Connection, message: MessageOf<'command'>): void {
+  #onCommand(connection: Connection, message: MessageOf<'command'>): void {
     const envelope = decodeEnvelope(message.envelope);
     const { group, session } = envelope;
-    if (this.#refused(connection, message.correlation, group)) return;
+    if (this.#rejectUnlessLeader(connection, message.correlation, group)) return;
     const { c } = this.cluster.groups;
     if (session !== 0 && !c.sessions.has(session)) {
       this.fail(connection, message.correlation, 'SESSION_EXPIRED');
       return;
     }
-    this.#carriers.set(`${group} ${session}`, connection);
+    this.#sessionConnections.set(`${group} ${session}`, connection);
     const term = this.view.get(group)?.term ?? 0;
     const body = Buffer.from(envelope.body);
     this.cluster.propose({
@@ -223,8 +223,8 @@ export class FakeNode {
     });
   }
 
-  #read(connection: Connection, message: MessageOf<'read'>): void {
-    if (this.#lacks(connection, message.correlation, message.group)) return;
+  #onRead(connection: Connection, message: MessageOf<'read'>): void {
+    if (this.#rejectUnlessReplica(connection, message.correlation, message.group)) return;
     const group = this.cluster.group(message.group);
     if (group.leader === '') {
       this.fail(connection, message.correlation, 'NO_LEADER');
@@ -245,8 +245,8 @@ export class FakeNode {
   }
 
   /** Refuses what only the leader of `group` may do; true when it did. */
-  #refused(connection: Connection, correlation: number, group: string): boolean {
-    if (this.#lacks(connection, correlation, group)) return true;
+  #rejectUnlessLeader(connection: Connection, correlation: number, group: string): boolean {
+    if (this.#rejectUnlessReplica(connection, correlation, group)) return true;
     const leader = this.view.get(group)?.leader ?? '';
     if (leader === this.id) return false;
     const address = this.#addressOf(leader);
@@ -256,9 +256,9 @@ export class FakeNode {
   }
 
   /** Refuses what is put to a group of which it has no replica; true when it did. */
-  #lacks(connection: Connection, correlation: number, group: string): boolean {
-    if (this.has.has(group)) return false;
-    const leader = this.cluster.informed ? this.cluster.group(group).leader : '';
+  #rejectUnlessReplica(connection: Connection, correlation: number, group: string): boolean {
+    if (this.replicaGroups.has(group)) return false;
+    const leader = this.cluster.knowsAllLeaders ? this.cluster.group(group).leader : '';
     this.fail(connection, correlation, 'MOVED', { leader, address: this.#addressOf(leader) });
     return true;
   }

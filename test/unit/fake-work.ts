@@ -3,7 +3,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import type { MessageState } from '../../protocol/services/queues.js';
 
 /** What a command came to; undefined when it waits. */
-export type Worked = { readonly ok: boolean; readonly result: Buffer };
+export type WorkOutcome = { readonly ok: boolean; readonly result: Buffer };
 
 export interface FakeMessage {
   readonly id: number;
@@ -17,31 +17,31 @@ export interface FakeMessage {
   lane: number;
 }
 
-interface Waiting {
+interface WaitingConsumer {
   readonly queue: string;
   readonly session: number;
   readonly lane: number;
-  readonly most: number;
+  readonly maxCount: number;
   readonly visibility_ms: number;
 }
 
-const answer = (value: unknown): Worked => ({ ok: true, result: encode(value) });
-const refusal = (code: string): Worked => ({ ok: false, result: encode([code, `${code} in the fake`, {}]) });
+const success = (value: unknown): WorkOutcome => ({ ok: true, result: encode(value) });
+const rejection = (code: string): WorkOutcome => ({ ok: false, result: encode([code, `${code} in the fake`, {}]) });
 
-export class FakeWork {
+export class FakeWorkQueues {
   readonly #queues = new Map<string, FakeMessage[]>();
-  #waiting: Waiting[] = [];
+  #waiting: WaitingConsumer[] = [];
   /** [operation, argument] of everything that ran. */
-  readonly ran: [string, unknown[]][] = [];
+  readonly executed: [string, unknown[]][] = [];
   /** Its nodes are of the release before: they do not know why messages fail. */
-  isOld = false;
+  isPreviousRelease = false;
   /** Why nothing can be produced, as a code. */
-  refusal = '';
+  produceErrorCode = '';
   now: () => number = () => 0;
   after: (ms: number, task: () => void) => void = () => {};
-  readonly #settle: (session: number, lane: number, outcome: Worked) => void;
+  readonly #settle: (session: number, lane: number, outcome: WorkOutcome) => void;
 
-  constructor(settle: (session: number, lane: number, outcome: Worked) => void) {
+  constructor(settle: (session: number, lane: number, outcome: WorkOutcome) => void) {
     this.#settle = settle;
   }
 
@@ -52,131 +52,131 @@ export class FakeWork {
   }
 
   /** Runs a command: undefined for one that is not about messages. */
-  apply(name: string, queue: string, session: number, lane: number, body: Buffer): Worked | 'pending' | undefined {
+  apply(name: string, queue: string, session: number, lane: number, body: Buffer): WorkOutcome | 'pending' | undefined {
     if (!/^queue\.(?:produce|consume|ack|nack|fail|extend|reject)$/.test(name)) return undefined;
-    if (this.isOld && name === 'queue.fail') return refusal('UNKNOWN_COMMAND');
-    if (this.refusal !== '' && name === 'queue.produce') return refusal(this.refusal);
+    if (this.isPreviousRelease && name === 'queue.fail') return rejection('UNKNOWN_COMMAND');
+    if (this.produceErrorCode !== '' && name === 'queue.produce') return rejection(this.produceErrorCode);
     const argument = decode(body) as unknown[];
-    this.ran.push([name, argument]);
+    this.executed.push([name, argument]);
     switch (name) {
       case 'queue.produce':
         return this.#produce(queue, argument[0] as [Buffer, number][]);
       case 'queue.consume': {
-        const [most = 1, wait_ms = 0, visibility_ms = 0] = argument as number[];
-        const one = { queue, session, lane, most, visibility_ms };
-        const given = this.#give(one);
-        if (given.length > 0 || wait_ms === 0) return answer(given);
-        this.#waiting.push(one);
+        const [maxCount = 1, wait_ms = 0, visibility_ms = 0] = argument as number[];
+        const item = { queue, session, lane, maxCount, visibility_ms };
+        const delivered = this.#deliver(item);
+        if (delivered.length > 0 || wait_ms === 0) return success(delivered);
+        this.#waiting.push(item);
         return 'pending';
       }
       case 'queue.ack':
-        return answer((argument[0] as [number, number][]).map((key) => this.#ack(queue, key)));
+        return success((argument[0] as [number, number][]).map((key) => this.#ack(queue, key)));
       default:
-        return this.#change(name, queue, argument);
+        return this.#updateMessage(name, queue, argument);
     }
   }
 
   /** The command waits no more; false when it did not. */
-  leave(session: number, lane: number): boolean {
+  removeWaiter(session: number, lane: number): boolean {
     const before = this.#waiting.length;
-    this.#waiting = this.#waiting.filter((one) => one.session !== session || one.lane !== lane);
+    this.#waiting = this.#waiting.filter((item) => item.session !== session || item.lane !== lane);
     return this.#waiting.length < before;
   }
 
   /** The command was given up before its answer was confirmed. */
-  void(session: number, lane: number): void {
-    this.leave(session, lane);
+  cancel(session: number, lane: number): void {
+    this.removeWaiter(session, lane);
     for (const message of [...this.#queues.values()].flat())
       if (message.state === 'taken' && message.session === session && message.lane === lane) message.state = 'ready';
-    this.#wake();
+    this.#serveWaiters();
   }
 
   /** The command was given something, and has not been confirmed. */
-  isLent(session: number, lane: number): boolean {
-    return [...this.#queues.values()].flat().some((one) => one.session === session && one.lane === lane);
+  hasUnconfirmedDelivery(session: number, lane: number): boolean {
+    return [...this.#queues.values()].flat().some((item) => item.session === session && item.lane === lane);
   }
 
-  confirmed(session: number, lane: number): void {
+  confirmDelivery(session: number, lane: number): void {
     for (const message of [...this.#queues.values()].flat())
       if (message.session === session && message.lane === lane) message.lane = 0;
   }
 
-  end(session: number): void {
-    this.#waiting = this.#waiting.filter((one) => one.session !== session);
+  endSession(session: number): void {
+    this.#waiting = this.#waiting.filter((item) => item.session !== session);
     for (const message of [...this.#queues.values()].flat())
       if (message.state === 'taken' && message.session === session) this.#fail(message, 0);
-    this.#wake();
+    this.#serveWaiters();
   }
 
-  #produce(name: string, messages: readonly [Buffer, number][]): Worked {
+  #produce(name: string, messages: readonly [Buffer, number][]): WorkOutcome {
     const queue = this.queue(name);
     const ids = messages.map(([body, delay_ms]) => {
       const times = { due_ms: this.now() + delay_ms, session: 0, lane: 0 };
       const state = delay_ms > 0 ? 'delayed' : 'ready';
       queue.push({ id: queue.length + 1, body: Buffer.from(body), state, deliveries: 0, failures: 0, ...times });
-      if (delay_ms > 0) this.after(delay_ms, () => this.#wake());
+      if (delay_ms > 0) this.after(delay_ms, () => this.#serveWaiters());
       return [queue.length, false];
     });
-    this.#wake();
-    return answer(ids);
+    this.#serveWaiters();
+    return success(ids);
   }
 
-  #give({ queue, session, lane, most, visibility_ms }: Waiting): unknown[] {
-    this.#look();
-    const given = this.queue(queue)
+  #deliver({ queue, session, lane, maxCount, visibility_ms }: WaitingConsumer): unknown[] {
+    this.#processTimeouts();
+    const delivered = this.queue(queue)
       .filter(({ state }) => state === 'ready')
-      .slice(0, most);
-    for (const message of given) {
+      .slice(0, maxCount);
+    for (const message of delivered) {
       Object.assign(message, { state: 'taken', session, lane, due_ms: this.now() + (visibility_ms || 30_000) });
       message.deliveries++;
-      this.after(visibility_ms || 30_000, () => this.#wake());
+      this.after(visibility_ms || 30_000, () => this.#serveWaiters());
     }
-    return given.map(({ id, body, deliveries, failures }) => [id, body, deliveries, failures]);
+    return delivered.map(({ id, body, deliveries, failures }) => [id, body, deliveries, failures]);
   }
 
   #ack(queue: string, [id, delivery]: readonly [number, number]): [number, number] {
-    this.#look();
+    this.#processTimeouts();
     const message = this.queue(queue)[id - 1];
     if (message === undefined || delivery > message.deliveries) return [3, 0];
     if (message.state === 'done') return [1, delivery];
     if (delivery < message.deliveries) return [2, message.deliveries];
-    const how = message.state === 'taken' ? 0 : 1;
+    const status = message.state === 'taken' ? 0 : 1;
     message.state = 'done';
-    return [how, delivery];
+    return [status, delivery];
   }
 
-  #change(name: string, queue: string, [id, delivery, ...rest]: unknown[]): Worked {
-    this.#look();
+  #updateMessage(name: string, queue: string, [id, delivery, ...rest]: unknown[]): WorkOutcome {
+    this.#processTimeouts();
     const message = this.queue(queue)[Number(id) - 1];
-    if (message === undefined || message.state === 'done') return refusal('NOT_FOUND');
-    if (message.deliveries !== delivery) return refusal('STALE_RECEIPT');
+    if (message === undefined || message.state === 'done') return rejection('NOT_FOUND');
+    if (message.deliveries !== delivery) return rejection('STALE_RECEIPT');
     if (name === 'queue.extend') {
       message.state = 'taken';
       message.due_ms = this.now() + Number(rest[0]);
-      this.after(Number(rest[0]), () => this.#wake());
-      return answer(rest[0]);
+      this.after(Number(rest[0]), () => this.#serveWaiters());
+      return success(rest[0]);
     }
     if (name === 'queue.reject') {
       message.state = 'dead';
-      return answer('dead');
+      return success('dead');
     }
-    const [delay_ms, given] = rest as [number | null, boolean | string];
-    const release = given === true;
-    const pause_ms = delay_ms ?? (release ? 0 : 1000);
-    if (release) message.state = pause_ms === 0 ? 'ready' : 'delayed';
-    else this.#fail(message, pause_ms);
-    message.due_ms = this.now() + pause_ms;
-    this.after(pause_ms, () => this.#wake());
-    return answer([message.state, pause_ms]);
+    const [delay_ms, releaseOrReason] = rest as [number | null, boolean | string];
+    const release = releaseOrReason === true;
+    const backoff_ms = delay_ms ?? (release ? 0 : 1000);
+    if (release) message.state = backoff_ms === 0 ? 'ready' : 'delayed';
+    else this.#fail(message, backoff_ms);
+    message.due_ms = this.now() + backoff_ms;
+    this.after(backoff_ms, () => this.#serveWaiters());
+    return success([message.state, backoff_ms]);
   }
 
-  #fail(message: FakeMessage, pause_ms: number): void {
+  #fail(message: FakeMessage, backoff_ms: number): void {
     message.failures++;
-    message.state = message.failures >= 5 ? 'dead' : pause_ms === 0 ? 'ready' : 'delayed';
+    message.state = message.failures >= 5 ? 'dead' : backoff_ms === 0 ? 'ready' : 'delayed';
   }
 
   /** Whose time has come. */
-  #look(): void {
+  #processTimeouts(): void {
     for (const message of [...this.#queues.values()].flat()) {
       if (message.due_ms > this.now()) continue;
       if (message.state === 'delayed') message.state = 'ready';
@@ -184,12 +184,12 @@ export class FakeWork {
     }
   }
 
-  #wake(): void {
-    for (const one of [...this.#waiting]) {
-      const given = this.#give(one);
-      if (given.length === 0) continue;
-      this.#waiting.splice(this.#waiting.indexOf(one), 1);
-      this.#settle(one.session, one.lane, answer(given));
+  #serveWaiters(): void {
+    for (const item of [...this.#waiting]) {
+      const delivered = this.#deliver(item);
+      if (delivered.length === 0) continue;
+      this.#waiting.splice(this.#waiting.indexOf(item), 1);
+      this.#settle(item.session, item.lane, success(delivered));
     }
   }
 }

@@ -5,11 +5,11 @@ import { SimulatedNetwork } from '../simulation/network.js';
 import { type SimulatedProcess, SimulatedTime, seededRandom } from '../simulation/time.js';
 
 /** The world. Everything in it happens in order of virtual time, the same way each time. */
-export class FakeWorld implements Env {
+export class FakeEnv implements Env {
   /** Of the client, and of tests that want to happen in its time. */
   readonly scheduler: Scheduler;
   /** Of all others: it goes on while the client computes or sleeps. */
-  readonly outside: Scheduler;
+  readonly externalScheduler: Scheduler;
   /** As the client sees it; whoever listens is a host of its own. */
   readonly network: Network;
   readonly random: Random;
@@ -21,7 +21,7 @@ export class FakeWorld implements Env {
   constructor(seed = 1) {
     const client = this.#time.createProcess('client', true);
     this.random = seededRandom(seed);
-    this.outside = this.#time.createProcess('outside', true);
+    this.externalScheduler = this.#time.createProcess('outside', true);
     this.#client = client;
     this.#network = new SimulatedNetwork(this.#time, seededRandom(seed));
     this.latency_ms = 1;
@@ -46,34 +46,34 @@ export class FakeWorld implements Env {
   }
 
   /** An integer of 0 to `below` - 1. */
-  pick(below: number): number {
+  randomBelow(below: number): number {
     return this.random.uint32() % below;
   }
 
   /** Lets things happen until `condition` holds. Throws when it does not within `limit_ms` of virtual time. */
   async until(condition: () => boolean, limit_ms = 60_000): Promise<void> {
     const end_ms = this.#time.now() + limit_ms;
-    await settled();
+    await flushPromises();
     while (!condition()) {
       if (!this.#step(end_ms)) throw new Error(`condition not met within ${limit_ms} ms: ${condition.toString()}`);
-      await settled();
+      await flushPromises();
     }
   }
 
   /** Lets `ms` of virtual time pass. */
   async pass(ms: number): Promise<void> {
     const end_ms = this.#time.now() + ms;
-    await settled();
-    while (this.#step(end_ms)) await settled();
+    await flushPromises();
+    while (this.#step(end_ms)) await flushPromises();
   }
 
   /** Lets things happen until `promise` is settled, and gives what it came to. */
   async result<T>(promise: Promise<T>): Promise<T> {
     let done = false;
-    const mark = () => {
+    const onSettled = () => {
       done = true;
     };
-    promise.then(mark, mark);
+    promise.then(onSettled, onSettled);
     await this.until(() => done);
     return await promise;
   }
@@ -91,37 +91,37 @@ export class FakeWorld implements Env {
   /** A client's deputy, in a thread of the same process. */
   readonly deputy = (): KeepaliveThread => {
     const thread = this.#client.addThread();
-    const order = createRenewer({ scheduler: thread, network: this.#network.forProcess(thread) });
-    return { now: () => thread.now(), keep: (kept) => thread.defer(() => order(0, kept)) };
+    const sendCommand = createRenewer({ scheduler: thread, network: this.#network.forProcess(thread) });
+    return { now: () => thread.now(), keep: (session) => thread.defer(() => sendCommand(0, session)) };
   };
 
   /** The loop of the client is busy from now on, until it wakes. */
-  compute(): void {
+  blockClient(): void {
     this.#client.blockEventLoop();
   }
 
   /** Stops the process of the client, as SIGSTOP does. */
-  sleep(): void {
+  pauseClient(): void {
     this.#client.pause();
   }
 
   /** It goes on: with timers that are late, then with all that has arrived meanwhile. */
-  wake(): void {
+  resumeClient(): void {
     this.#client.resume();
   }
 
   /** Stops the process behind `address`, as SIGSTOP does: its connections stay open and silent. */
-  stop(address: string): void {
+  pauseHost(address: string): void {
     this.#hosts.get(address)?.pause();
   }
 
   /** It goes on, and finds all that has arrived meanwhile. */
-  go(address: string): void {
+  resumeHost(address: string): void {
     this.#hosts.get(address)?.resume();
   }
 
   /** Breaks every connection to `address`. */
-  cut(address: string): void {
+  resetConnections(address: string): void {
     this.#time.schedule(0, () => this.#network.reset(address, this.#client.name), null);
   }
 
@@ -149,7 +149,7 @@ export class FakeWorld implements Env {
 }
 
 /** After the continuations of all promises that are settled have run. */
-function settled(): Promise<void> {
+function flushPromises(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });

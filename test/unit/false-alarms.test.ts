@@ -6,7 +6,15 @@ import { diagnoseCluster } from '../../tui/doctor/findings.js';
 import { unreachableFinding, withOwnProcess } from '../../tui/doctor/own-process.js';
 import { readOwnNode } from '../../tui/own-node.js';
 import type { ClusterStatus } from '../../tui/session/survey.js';
-import { type Asked, contextOf, FakeCluster, groupState, nodeState, reply, result } from './terminal-fakes.js';
+import {
+  createContext,
+  FakeCluster,
+  groupState,
+  nodeState,
+  type RecordedRequest,
+  runForResult,
+  runLine,
+} from './terminal-fakes.js';
 
 const IDS = ['n1', 'n2', 'n3'];
 const HEALTHY = { healthy: true, problems: [] };
@@ -14,110 +22,115 @@ const HEALTHY = { healthy: true, problems: [] };
 /** `stateOf` gets the number of the request to that node, from 0. It returns null for no answer. */
 function contextWith(stateOf: (id: string, round: number) => Partial<NodeState> | null) {
   const rounds = new Map<string, number>();
-  const status = ({ options }: Asked) => {
+  const status = ({ options }: RecordedRequest) => {
     const id = options?.node ?? '';
     const round = rounds.get(id) ?? 0;
     rounds.set(id, round + 1);
     const state = stateOf(id, round);
     return state === null ? new ConcordError('UNREACHABLE') : nodeState(id, state);
   };
-  return contextOf(new FakeCluster({ status }));
+  return createContext(new FakeCluster({ status }));
 }
 
-const steady = (id: string, more: Partial<GroupState> = {}) =>
-  groupState({ role: id === 'n1' ? 'leader' : 'follower', ...more });
+const steadyGroup = (id: string, overrides: Partial<GroupState> = {}) =>
+  groupState({ role: id === 'n1' ? 'leader' : 'follower', ...overrides });
 /** The new leader has won, and the other voters have not heard from it yet. */
-const transferring = (id: string) => steady(id, { leader: id === 'n1' ? 'n1' : '', since_ms: 2 });
+const transferringGroup = (id: string) => steadyGroup(id, { leader: id === 'n1' ? 'n1' : '', since_ms: 2 });
 
 describe('health command', () => {
   it('ignores leadership transfers, even if every status poll catches one', async () => {
     const context = contextWith((id, round) => ({
-      groups: { c: (round % 2 ? steady : transferring)(id), s0: (round % 2 ? transferring : steady)(id) },
+      groups: {
+        c: (round % 2 ? steadyGroup : transferringGroup)(id),
+        s0: (round % 2 ? transferringGroup : steadyGroup)(id),
+      },
     }));
-    expect(await result(context, 'health')).to.deep.equal(HEALTHY);
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
   });
 
   it('waits for a restarted node to connect', async () => {
     const members = IDS.map((id) => ({ id, address: '', connected: id === 'n3', leaving: false }));
     const context = contextWith((id, round) => (id === 'n3' && round === 0 ? { members, started_ms: 50 } : {}));
-    expect(await result(context, 'health')).to.deep.equal(HEALTHY);
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
   });
 
   it('ignores a new replica that has no leader yet and installs a snapshot', async () => {
     const voters = ['n1', 'n2'];
     const added = groupState({ role: 'learner', leader: '', installing: true });
     const context = contextWith((id) => ({
-      groups: { c: steady(id), s0: id === 'n3' ? added : steady(id, { voters }) },
+      groups: { c: steadyGroup(id), s0: id === 'n3' ? added : steadyGroup(id, { voters }) },
     }));
-    expect(await result(context, 'health')).to.deep.equal(HEALTHY);
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
   });
 
-  for (const [role, silent] of [
+  for (const [role, unresponsive] of [
     ['follower', 'n3'],
     ['leader', 'n1'],
   ])
     it(`counts a ${role} as up if only the client cannot reach it`, async () => {
-      const context = contextWith((id) => (id === silent ? null : { responsive: id === 'n1' ? ['n2', 'n3'] : [] }));
-      const { result: health, notes } = await reply(context, 'health');
+      const context = contextWith((id) =>
+        id === unresponsive ? null : { responsive: id === 'n1' ? ['n2', 'n3'] : [] },
+      );
+      const { result: health, notes } = await runLine(context, 'health');
       expect(health).to.deep.equal(HEALTHY);
-      expect(notes?.[0]).to.contain(`${silent} is up, but this client cannot reach it`);
+      expect(notes?.[0]).to.contain(`${unresponsive} is up, but this client cannot reach it`);
     });
 
   it('reports a node that hung just before the status poll, although its connections are open', async () => {
     const context = contextWith((id, round) => (id === 'n3' ? null : { responsive: round === 0 ? IDS : ['n2'] }));
-    expect(await result(context, 'health')).to.have.nested.property('problems[0]', 'n3 is down');
+    expect(await runForResult(context, 'health')).to.have.nested.property('problems[0]', 'n3 is down');
   });
 
   it('reports a lost quorum after a single status poll', async () => {
     const context = contextWith((id, round) => {
       expect(round).to.equal(0);
-      return id === 'n2' ? { groups: { c: transferring(id), s0: transferring(id) } } : null;
+      return id === 'n2' ? { groups: { c: transferringGroup(id), s0: transferringGroup(id) } } : null;
     });
-    expect(JSON.stringify(await result(context, 'health'))).to.contain('no majority');
+    expect(JSON.stringify(await runForResult(context, 'health'))).to.contain('no majority');
   });
 });
 
 describe('advice from `concord doctor`', () => {
-  function surveyWithout(silent: readonly string[], cause: LinkFailure['cause']): ClusterStatus {
+  function clusterStatusWithout(unresponsive: readonly string[], cause: LinkFailure['cause']): ClusterStatus {
     const unreachable = { cause, address: 'host:1', message: 'details' };
     const members = IDS.map((id) => ({
-      ...{ id, address: '', leaving: false, connected: !silent.includes(id) },
-      ...(silent.includes(id) && { unreachable }),
+      ...{ id, address: '', leaving: false, connected: !unresponsive.includes(id) },
+      ...(unresponsive.includes(id) && { unreachable }),
     }));
     return {
       cluster: 'test',
       groups: ['c'],
       members: IDS.map((id) => {
-        const state = silent.includes(id) ? null : nodeState(id, { members });
+        const state = unresponsive.includes(id) ? null : nodeState(id, { members });
         return { id, address: '', condition: state === null ? 'down' : 'up', reason: '', state };
       }),
     };
   }
-  const textOf = (found: ClusterStatus) => JSON.stringify(diagnoseCluster(found, new Map()));
+  const findingsText = (clusterStatus: ClusterStatus) => JSON.stringify(diagnoseCluster(clusterStatus, new Map()));
   const node = readOwnNode('', { CONCORD_NODE_ID: 'n3', CONCORD_NODE_LISTEN: '127.0.0.1:1' });
 
   for (const cause of ['dns', 'timeout', 'certificate', 'network'] as const)
     it(`shows the connection failure cause "${cause}", and advises neither starting nor removing the peer`, () => {
-      for (const silent of [['n3'], ['n2', 'n3']]) {
-        const text = textOf(surveyWithout(silent, cause));
+      for (const unresponsive of [['n3'], ['n2', 'n3']]) {
+        const text = findingsText(clusterStatusWithout(unresponsive, cause));
         expect(text.toLowerCase()).to.contain(`cannot connect to host:1 (${cause}: details)`);
         expect(text).not.to.match(/\bstart\b|remove/i);
       }
     });
 
   it('mentions removal only for a stopped node, and only while there is a quorum', () => {
-    expect(textOf(surveyWithout(['n3'], 'refused'))).to.contain('remove n3 --force');
-    expect(textOf(surveyWithout(['n2', 'n3'], 'refused')))
+    expect(findingsText(clusterStatusWithout(['n3'], 'refused'))).to.contain('remove n3 --force');
+    expect(findingsText(clusterStatusWithout(['n2', 'n3'], 'refused')))
       .to.contain('concord-node recover')
       .and.not.contain('remove');
   });
 
   it('reports unknown availability, and advises no removal, if a Raft group could not be checked', () => {
-    const found = surveyWithout(['n3'], 'refused');
-    const members = found.members.map((member) =>
+    const clusterStatus = clusterStatusWithout(['n3'], 'refused');
+    const members = clusterStatus.members.map((member) =>
       member.id === 'n2' ? { ...member, state: null, condition: 'unreachable', isUpViaPeers: true as const } : member,
     );
-    expect(textOf({ ...found, groups: ['c', 's9'], members }))
+    expect(findingsText({ ...clusterStatus, groups: ['c', 's9'], members }))
       .to.contain('s9: availability is unknown')
       .and.not.contain('--force');
   });
@@ -134,12 +147,12 @@ describe('advice from `concord doctor`', () => {
   });
 
   it('does not mention recovery if certificates are the cause', () => {
-    expect(textOf(surveyWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
+    expect(findingsText(clusterStatusWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
   });
 
   it('advises starting the local node only if it has data and is not running', () => {
     const adviceIf = (isRunning: boolean, lacksData: boolean) =>
-      textOf(withOwnProcess(surveyWithout(['n3'], 'refused'), { node, isRunning, lacksData }));
+      findingsText(withOwnProcess(clusterStatusWithout(['n3'], 'refused'), { node, isRunning, lacksData }));
     expect(adviceIf(false, false)).to.contain('then start the node');
     expect(adviceIf(true, false)).not.to.match(/\bstart\b|remove/i);
     expect(adviceIf(false, true))

@@ -8,7 +8,7 @@ import { AdminHandler } from '../../node/requests/admin.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { until } from '../integration/until.js';
-import { Listener } from './groups-world.js';
+import { RecordingClient } from './groups-world.js';
 
 const MEMBERS = new Map([
   ['n1', '127.0.0.1:7101'],
@@ -20,9 +20,9 @@ const NONE = { peer: null, way: null, ms: null, percent: null };
 describe('fault injection', () => {
   let data: string;
   let injection: FaultInjection;
-  let client: Listener;
+  let client: RecordingClient;
   let admin: AdminHandler;
-  let news: string[];
+  let notifications: string[];
   let correlation: number;
 
   beforeEach(() => {
@@ -33,15 +33,15 @@ describe('fault injection', () => {
       members: MEMBERS,
       holdWrites: false,
     }).faults;
-    client = new Listener();
-    news = [];
+    client = new RecordingClient();
+    notifications = [];
     correlation = 0;
-    admin = make(injection);
+    admin = createAdmin(injection);
   });
   afterEach(() => rmSync(data, { recursive: true }));
 
-  function make(faults: FaultInjection | null): AdminHandler {
-    const nothing = () => {
+  function createAdmin(faults: FaultInjection | null): AdminHandler {
+    const unexpectedCall = () => {
       throw new Error('unexpected call in this test');
     };
     return new AdminHandler({
@@ -56,128 +56,143 @@ describe('fault injection', () => {
       self: 'n1',
       now: () => 0,
       replica: () => undefined,
-      notLeaderError: nothing,
-      loadBatch: nothing,
-      checkpointIndex: nothing,
-      status: nothing,
-      sessions: nothing,
-      metrics: nothing,
-      ring: nothing,
-      handleCache: nothing,
-      handleFiles: nothing,
+      notLeaderError: unexpectedCall,
+      loadBatch: unexpectedCall,
+      checkpointIndex: unexpectedCall,
+      status: unexpectedCall,
+      sessions: unexpectedCall,
+      metrics: unexpectedCall,
+      ring: unexpectedCall,
+      handleCache: unexpectedCall,
+      handleFiles: unexpectedCall,
       wake: () => {},
-      onFaultsChanged: (word) => news.push(word),
+      onFaultsChanged: (word) => notifications.push(word),
       ...(faults && { faults }),
     });
   }
 
-  function ask(word: string, argument: unknown = {}): number {
-    admin.handle(client, { kind: 'admin', correlation: ++correlation, deadline_ms: 1000, word, argument });
+  function sendRequest(request: string, argument: unknown = {}): number {
+    admin.handle(client, { kind: 'admin', correlation: ++correlation, deadline_ms: 1000, word: request, argument });
     return correlation;
   }
 
   /** What is in force after a word, as it says. */
-  function inForce(word: string, argument: unknown = {}): Fault[] {
-    const asked = ask(word, argument);
-    return (client.said[asked] as { faults: Fault[] }).faults;
+  function activeFaultsAfter(request: string, argument: unknown = {}): Fault[] {
+    const requestId = sendRequest(request, argument);
+    return (client.outcomes[requestId] as { faults: Fault[] }).faults;
   }
 
-  function complaint(word: string, argument: unknown = {}): string {
-    const asked = ask(word, argument);
-    const failure = client.failure(asked);
+  function errorOf(request: string, argument: unknown = {}): string {
+    const requestId = sendRequest(request, argument);
+    const failure = client.failure(requestId);
     expect(failure?.definite).to.equal(true);
     return `${failure?.code}: ${failure?.message}`;
   }
 
-  const cut = (peer: string, way: 'both' | 'out' | 'in') => ({ ...NONE, fault: 'partition', peer, way });
+  const partitionFault = (peer: string, way: 'both' | 'out' | 'in') => ({ ...NONE, fault: 'partition', peer, way });
 
   it('rejects every fault request on a node that was started without --faults', () => {
-    admin = make(null);
+    admin = createAdmin(null);
     for (const word of FAULT_COMMANDS)
-      expect(complaint(word, { peers: ['n2'], way: 'both' })).to.equal('FAULTS_OFF: n1 was started without --faults');
-    expect(news).to.deep.equal([]);
+      expect(errorOf(word, { peers: ['n2'], way: 'both' })).to.equal('FAULTS_OFF: n1 was started without --faults');
+    expect(notifications).to.deep.equal([]);
   });
 
   it('starts with no active faults', () => {
-    expect(inForce('faults')).to.deep.equal([]);
+    expect(activeFaultsAfter('faults')).to.deep.equal([]);
   });
 
   it('partitions links in one or both directions, and combines successive partitions', () => {
-    expect(inForce('partition', { peers: ['n2'], way: 'out' })).to.deep.equal([cut('n2', 'out')]);
+    expect(activeFaultsAfter('partition', { peers: ['n2'], way: 'out' })).to.deep.equal([partitionFault('n2', 'out')]);
     expect(injection.peerHandlers.faultsOf('n2')).to.include({ dropsOutgoing: true, dropsIncoming: false });
-    expect(inForce('partition', { peers: ['n3'], way: 'in' })).to.deep.equal([cut('n2', 'out'), cut('n3', 'in')]);
+    expect(activeFaultsAfter('partition', { peers: ['n3'], way: 'in' })).to.deep.equal([
+      partitionFault('n2', 'out'),
+      partitionFault('n3', 'in'),
+    ]);
     expect(injection.peerHandlers.faultsOf('n3')).to.include({ dropsOutgoing: false, dropsIncoming: true });
-    expect(inForce('partition', { peers: ['n2'], way: 'in' })).to.deep.equal([cut('n2', 'both'), cut('n3', 'in')]);
-    expect(inForce('partition', { peers: null, way: 'both' })).to.deep.equal([cut('n2', 'both'), cut('n3', 'both')]);
+    expect(activeFaultsAfter('partition', { peers: ['n2'], way: 'in' })).to.deep.equal([
+      partitionFault('n2', 'both'),
+      partitionFault('n3', 'in'),
+    ]);
+    expect(activeFaultsAfter('partition', { peers: null, way: 'both' })).to.deep.equal([
+      partitionFault('n2', 'both'),
+      partitionFault('n3', 'both'),
+    ]);
   });
 
   it('slows down links and disk syncs, and removes the delay with 0 ms', () => {
     const slow = (peer: string | null, ms: number) => ({ ...NONE, fault: 'slow', peer, ms });
-    expect(inForce('slow', { ms: 200, disk: false, peers: null })).to.deep.equal([slow('n2', 200), slow('n3', 200)]);
-    expect(inForce('slow', { ms: 10, disk: true, peers: null })).to.deep.equal([
+    expect(activeFaultsAfter('slow', { ms: 200, disk: false, peers: null })).to.deep.equal([
+      slow('n2', 200),
+      slow('n3', 200),
+    ]);
+    expect(activeFaultsAfter('slow', { ms: 10, disk: true, peers: null })).to.deep.equal([
       slow('n2', 200),
       slow('n3', 200),
       slow(null, 10),
     ]);
-    expect(inForce('slow', { ms: 0, disk: false, peers: ['n2'] })).to.deep.equal([slow('n3', 200), slow(null, 10)]);
-    expect(inForce('slow', { ms: 0, disk: true, peers: null })).to.deep.equal([slow('n3', 200)]);
+    expect(activeFaultsAfter('slow', { ms: 0, disk: false, peers: ['n2'] })).to.deep.equal([
+      slow('n3', 200),
+      slow(null, 10),
+    ]);
+    expect(activeFaultsAfter('slow', { ms: 0, disk: true, peers: null })).to.deep.equal([slow('n3', 200)]);
   });
 
   it('injects message loss and a full disk', () => {
     const lose = { ...NONE, fault: 'lose', peer: 'n3', percent: 2.5 };
-    expect(inForce('lose', { percent: 2.5, peers: ['n3'] })).to.deep.equal([lose]);
-    expect(inForce('fill')).to.deep.equal([lose, { ...NONE, fault: 'fill' }]);
+    expect(activeFaultsAfter('lose', { percent: 2.5, peers: ['n3'] })).to.deep.equal([lose]);
+    expect(activeFaultsAfter('fill')).to.deep.equal([lose, { ...NONE, fault: 'fill' }]);
   });
 
   it('heals all faults, or only the links to the given members', () => {
-    ask('partition', { peers: null, way: 'both' });
-    ask('slow', { ms: 5, disk: true, peers: null });
-    ask('fill');
-    expect(inForce('heal', { peers: ['n2'] }).map(({ fault, peer }) => [fault, peer])).to.deep.equal([
+    sendRequest('partition', { peers: null, way: 'both' });
+    sendRequest('slow', { ms: 5, disk: true, peers: null });
+    sendRequest('fill');
+    expect(activeFaultsAfter('heal', { peers: ['n2'] }).map(({ fault, peer }) => [fault, peer])).to.deep.equal([
       ['partition', 'n3'],
       ['fill', null],
       ['slow', null],
     ]);
-    expect(inForce('heal', { peers: null })).to.deep.equal([]);
+    expect(activeFaultsAfter('heal', { peers: null })).to.deep.equal([]);
     expect(injection.peerHandlers.isCut('n3')).to.equal(false);
   });
 
   it('rejects invalid arguments without changing the active faults', () => {
-    expect(complaint('partition', { peers: ['n2', 'n9'], way: 'both' })).to.match(
+    expect(errorOf('partition', { peers: ['n2', 'n9'], way: 'both' })).to.match(
       /^UNKNOWN_NODE: n9 is not a peer of this node/,
     );
-    expect(complaint('partition', { peers: ['n1'], way: 'both' })).to.match(/^UNKNOWN_NODE: n1/);
-    expect(complaint('partition', { peers: ['n2'], way: 'up' })).to.match(/^INVALID: partition: way: expected both/);
-    expect(complaint('partition', { peers: 'n2', way: 'both' })).to.match(/^INVALID: partition: peers: /);
-    expect(complaint('slow', { ms: -1, disk: false })).to.match(/^INVALID: slow: ms: /);
-    expect(complaint('slow', { ms: 600_001, disk: false })).to.match(/^INVALID: slow: ms must be at most 600000/);
-    expect(complaint('slow', { ms: 1 })).to.match(/^INVALID: slow: disk: /);
+    expect(errorOf('partition', { peers: ['n1'], way: 'both' })).to.match(/^UNKNOWN_NODE: n1/);
+    expect(errorOf('partition', { peers: ['n2'], way: 'up' })).to.match(/^INVALID: partition: way: expected both/);
+    expect(errorOf('partition', { peers: 'n2', way: 'both' })).to.match(/^INVALID: partition: peers: /);
+    expect(errorOf('slow', { ms: -1, disk: false })).to.match(/^INVALID: slow: ms: /);
+    expect(errorOf('slow', { ms: 600_001, disk: false })).to.match(/^INVALID: slow: ms must be at most 600000/);
+    expect(errorOf('slow', { ms: 1 })).to.match(/^INVALID: slow: disk: /);
     for (const percent of [-1, 101, '10%', Number.NaN])
-      expect(complaint('lose', { percent }), String(percent)).to.match(/^INVALID: lose: percent: /);
-    expect(inForce('faults')).to.deep.equal([]);
+      expect(errorOf('lose', { percent }), String(percent)).to.match(/^INVALID: lose: percent: /);
+    expect(activeFaultsAfter('faults')).to.deep.equal([]);
   });
 
   it('notifies the node of each successful fault request, but not of a rejected one', () => {
-    ask('fill');
-    ask('lose', { percent: 200 });
-    ask('heal');
-    expect(news).to.deep.equal(['fill', 'heal']);
+    sendRequest('fill');
+    sendRequest('lose', { percent: 200 });
+    sendRequest('heal');
+    expect(notifications).to.deep.equal(['fill', 'heal']);
   });
 
   it('flips a bit in a file inside the data directory, and rejects other paths and invalid positions', async () => {
     mkdirSync(join(data, 'log'));
     writeFileSync(join(data, 'log', 'a'), 'abc');
-    const asked = ask('flip', { file: 'log/a', offset: 2, bit: 0 });
-    await until('the bit is flipped', () => client.said[asked] !== undefined);
-    expect(client.said[asked]).to.deep.equal({ file: 'log/a', offset: 2, before: 99, after: 98 });
+    const requestId = sendRequest('flip', { file: 'log/a', offset: 2, bit: 0 });
+    await until('the bit is flipped', () => client.outcomes[requestId] !== undefined);
+    expect(client.outcomes[requestId]).to.deep.equal({ file: 'log/a', offset: 2, before: 99, after: 98 });
     expect(readFileSync(join(data, 'log', 'a'), 'utf8')).to.equal('abb');
     for (const file of ['', '/etc/hosts', '../x', 'log/../../x'])
-      expect(complaint('flip', { file, offset: 0, bit: 0 }), file).to.match(
+      expect(errorOf('flip', { file, offset: 0, bit: 0 }), file).to.match(
         /^INVALID: flip: file must be a relative path inside/,
       );
-    expect(complaint('flip', { file: 'log/a', offset: 0, bit: 8 })).to.match(/^INVALID: flip: bit must be 0 to 7/);
-    const beyond = ask('flip', { file: 'log/a', offset: 3, bit: 0 });
-    await until('the request is rejected', () => client.failure(beyond) !== undefined);
-    expect(client.failure(beyond)?.message).to.equal('flip: log/a, byte 3: the offset is past the end of the file');
+    expect(errorOf('flip', { file: 'log/a', offset: 0, bit: 8 })).to.match(/^INVALID: flip: bit must be 0 to 7/);
+    const pastEnd = sendRequest('flip', { file: 'log/a', offset: 3, bit: 0 });
+    await until('the request is rejected', () => client.failure(pastEnd) !== undefined);
+    expect(client.failure(pastEnd)?.message).to.equal('flip: log/a, byte 3: the offset is past the end of the file');
   });
 });

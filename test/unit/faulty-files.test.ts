@@ -8,18 +8,18 @@ import { realFileSystem } from '../../node/world/real-files.js';
 import type { Callback, File } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { SimulatedDisk } from '../simulation/files.js';
-import { call, codeOf, filesCompliance } from './files-compliance.js';
+import { describeFilesCompliance, errorCodeOf, toPromise } from './files-compliance.js';
 import { VirtualTime } from './virtual-time.js';
 
-const folders: string[] = [];
+const directories: string[] = [];
 after(() => {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true });
+  for (const folder of directories) rmSync(folder, { recursive: true, force: true });
 });
 
-filesCompliance('fault-injecting file system', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'concord-faulty-'));
-  folders.push(folder);
-  return { files: new FaultyFiles(realFileSystem, createRealEnvironment().scheduler), folder };
+describeFilesCompliance('fault-injecting file system', () => {
+  const directory = mkdtempSync(join(tmpdir(), 'concord-faulty-'));
+  directories.push(directory);
+  return { files: new FaultyFiles(realFileSystem, createRealEnvironment().scheduler), directory };
 });
 
 describe('disk fault injection', () => {
@@ -32,41 +32,41 @@ describe('disk fault injection', () => {
   });
 
   /** Makes a call and lets `ms` pass; the code of its error, 'none', or 'no response' yet. */
-  function within<T>(ms: number, make: (done: Callback<T>) => void): string {
+  function outcomeWithin<T>(ms: number, start: (done: Callback<T>) => void): string {
     let outcome = 'no response';
-    make((error) => {
+    start((error) => {
       outcome = error?.code ?? 'none';
     });
     time.pass(ms);
     return outcome;
   }
-  function opened(path: string, durable = false): File {
+  function openFile(path: string, durable = false): File {
     let file: File | null = null;
-    files.open(path, { create: true, durable }, (_, made) => {
-      file = made;
+    files.open(path, { create: true, durable }, (_, openedFile) => {
+      file = openedFile;
     });
     time.pass(0);
     if (file === null) throw new Error(`no ${path}`);
     return file;
   }
   const write = (file: File, offset: number, text: string) =>
-    within<void>(0, (done) => file.write(offset, Buffer.from(text), done));
+    outcomeWithin<void>(0, (done) => file.write(offset, Buffer.from(text), done));
 
   it('fails writes that grow a file with ENOSPC while the disk is full, and allows overwrites', () => {
-    const file = opened('/a');
+    const file = openFile('/a');
     expect(write(file, 0, 'hello')).to.equal('none');
     files.isFull = true;
     expect(write(file, 3, 'ab')).to.equal('none');
     expect(write(file, 3, 'abc')).to.equal('ENOSPC');
-    expect(write(opened('/b'), 0, 'x')).to.equal('ENOSPC');
-    expect(within<void>(0, (done) => file.sync(done))).to.equal('none');
+    expect(write(openFile('/b'), 0, 'x')).to.equal('ENOSPC');
+    expect(outcomeWithin<void>(0, (done) => file.sync(done))).to.equal('none');
     files.isFull = false;
     expect(write(file, 3, 'abc')).to.equal('none');
   });
 
   it('delays file syncs, directory syncs and durable writes by `sync_ms`', () => {
-    const file = opened('/a');
-    const durable = opened('/b', true);
+    const file = openFile('/a');
+    const durable = openFile('/b', true);
     files.sync_ms = 10;
     const syncs = [
       (done: Callback) => file.sync(done),
@@ -86,12 +86,12 @@ describe('disk fault injection', () => {
     }
     expect(write(file, 0, 'x')).to.equal('none');
     files.sync_ms = 0;
-    expect(within<void>(0, (done) => file.sync(done))).to.equal('none');
+    expect(outcomeWithin<void>(0, (done) => file.sync(done))).to.equal('none');
   });
 
   it('reports the error of a delayed sync that fails', () => {
     files.sync_ms = 10;
-    expect(within<void>(10, (done) => files.syncFolder('/missing', done))).to.equal('ENOENT');
+    expect(outcomeWithin<void>(10, (done) => files.syncFolder('/missing', done))).to.equal('ENOENT');
   });
 });
 
@@ -100,27 +100,29 @@ describe('bit flipping in a file', () => {
 
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), 'concord-flip-'));
-    folders.push(folder);
+    directories.push(folder);
   });
 
   it('flips one bit, and restores it on a second flip', async () => {
     const path = join(folder, 'a');
-    const file = await call<File>((done) => realFileSystem.open(path, { create: true }, done));
-    await call<void>((done) => file.write(0, Buffer.from('abc'), done));
-    const flip = () => call((done) => flipBit(realFileSystem, path, 1, 3, done));
+    const file = await toPromise<File>((done) => realFileSystem.open(path, { create: true }, done));
+    await toPromise<void>((done) => file.write(0, Buffer.from('abc'), done));
+    const flip = () => toPromise((done) => flipBit(realFileSystem, path, 1, 3, done));
     expect(await flip()).to.deep.equal({ before: 98, after: 106 });
-    expect((await call<Buffer>((done) => file.read(0, 9, done))).toString()).to.equal('ajc');
+    expect((await toPromise<Buffer>((done) => file.read(0, 9, done))).toString()).to.equal('ajc');
     expect(await flip()).to.deep.equal({ before: 106, after: 98 });
-    await call<void>((done) => file.close(done));
+    await toPromise<void>((done) => file.close(done));
   });
 
   it('fails if the file is missing or the offset is past its end', async () => {
-    expect(await codeOf(call((done) => flipBit(realFileSystem, join(folder, 'b'), 0, 0, done)))).to.equal('ENOENT');
+    expect(await errorCodeOf(toPromise((done) => flipBit(realFileSystem, join(folder, 'b'), 0, 0, done)))).to.equal(
+      'ENOENT',
+    );
     const path = join(folder, 'a');
-    const file = await call<File>((done) => realFileSystem.open(path, { create: true }, done));
-    await call<void>((done) => file.close(done));
+    const file = await toPromise<File>((done) => realFileSystem.open(path, { create: true }, done));
+    await toPromise<void>((done) => file.close(done));
     let message = '';
-    await call((done) => flipBit(realFileSystem, path, 0, 0, done)).catch((error: Error) => {
+    await toPromise((done) => flipBit(realFileSystem, path, 0, 0, done)).catch((error: Error) => {
       message = error.message;
     });
     expect(message).to.equal('the offset is past the end of the file');

@@ -10,7 +10,7 @@ import {
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
 import { openEntry } from './entries.js';
-import { answer, Replica } from './replica.js';
+import { responseOf, TestReplica } from './replica.js';
 
 const { s: S, x: X } = LOCK_MODES;
 
@@ -22,129 +22,129 @@ interface AcquireOptions {
 }
 
 /** Group `c` with a few sessions, each with the number of its last command. */
-class Keeper {
+class LockFixture {
   readonly group: CoordinationMachine = createCoordinationMachine();
-  readonly c = new Replica(this.group.machine);
+  readonly c = new TestReplica(this.group.machine);
   /** Those that are open. */
   readonly sessions: number[];
   readonly #lanes = new Map<number, number>();
 
   constructor(count: number) {
-    this.sessions = Array.from({ length: count }, () => this.#open());
+    this.sessions = Array.from({ length: count }, () => this.#openSession());
   }
 
   /** Asks for locks in a mode as the owner 1 of a session. */
   acquire(session: number, locks: readonly string[], mode: number, options: AcquireOptions = {}) {
     const { wait_ms = 0, hold_ms = 0, delay_ms = 0, fence = '' } = options;
-    const asked = locks.map((name): [string, number] => [name, mode]);
-    const argument: ArgumentOf<'lock.acquire'> = [1, asked, wait_ms, hold_ms, delay_ms, 0, ''];
-    return this.c.run(session, this.#next(session), 'lock.acquire', argument, { fence });
+    const requested = locks.map((name): [string, number] => [name, mode]);
+    const argument: ArgumentOf<'lock.acquire'> = [1, requested, wait_ms, hold_ms, delay_ms, 0, ''];
+    return this.c.run(session, this.#nextSequence(session), 'lock.acquire', argument, { fence });
   }
 
   release(session: number, lock: string) {
-    return this.c.run(session, this.#next(session), 'lock.release', [1, lock, 0, 0]);
+    return this.c.run(session, this.#nextSequence(session), 'lock.release', [1, lock, 0, 0]);
   }
 
   convert(session: number, lock: string, mode: number, wait_ms = 0) {
-    return this.c.run(session, this.#next(session), 'lock.convert', [1, lock, mode, wait_ms, 0]);
+    return this.c.run(session, this.#nextSequence(session), 'lock.convert', [1, lock, mode, wait_ms, 0]);
   }
 
   find(session: number, lock: string, fence: string) {
-    return this.c.run(session, this.#next(session), 'lock.find', [lock], { fence });
+    return this.c.run(session, this.#nextSequence(session), 'lock.find', [lock], { fence });
   }
 
   /** The end of a session, and another one in its place. */
-  replace(session: number): void {
+  replaceSession(session: number): void {
     this.c.apply(encodeExpireEntry([session]));
-    this.sessions[this.sessions.indexOf(session)] = this.#open();
+    this.sessions[this.sessions.indexOf(session)] = this.#openSession();
   }
 
   /** [session, lock, token] of everything that is held. */
   held(): [number, string, number][] {
-    const rows = this.c.look('lock.list', ['*', 0, 500]) as [string, number, number, number, number, number[]][];
+    const rows = this.c.query('lock.list', ['*', 0, 500]) as [string, number, number, number, number, number[]][];
     return rows.flatMap(([name, token, , , , sessions]) =>
       sessions.map((session): [number, string, number] => [session, name, token]),
     );
   }
 
-  #open(): number {
-    return answer(this.c.apply(openEntry('cli', 10_000)).outcome) as number;
+  #openSession(): number {
+    return responseOf(this.c.apply(openEntry('cli', 10_000)).outcome) as number;
   }
 
-  #next(session: number): number {
+  #nextSequence(session: number): number {
     const lane = (this.#lanes.get(session) ?? 0) + 1;
     this.#lanes.set(session, lane);
     return lane;
   }
 }
 
-const tokenIn = (outcome: unknown) => (outcome as [[string, number, number]])[0][2];
+const tokenOf = (outcome: unknown) => (outcome as [[string, number, number]])[0][2];
 
 describe('fencing in the coordination group', () => {
-  let keeper: Keeper;
+  let fixture: LockFixture;
   let a: number;
   let b: number;
   let other: number;
 
   beforeEach(() => {
-    keeper = new Keeper(3);
-    [a = 0, b = 0, other = 0] = keeper.sessions;
+    fixture = new LockFixture(3);
+    [a = 0, b = 0, other = 0] = fixture.sessions;
   });
 
-  const acquired = (session: number, lock: string, fence = '') =>
-    answer(keeper.acquire(session, [lock], X, { fence }).outcome);
+  const acquireExclusive = (session: number, lock: string, fence = '') =>
+    responseOf(fixture.acquire(session, [lock], X, { fence }).outcome);
 
   it("accepts the current holder's token, and rejects a previous holder's token", () => {
-    const first = tokenIn(acquired(a, 'guard'));
-    expect(acquired(a, 'data', `guard:${first}`)).to.be.an('array');
-    keeper.release(a, 'guard');
-    const second = tokenIn(acquired(b, 'guard'));
-    expect(answer(keeper.find(b, 'data', `guard:${second}`).outcome), 'a fenced read').to.be.an('array');
-    expect(answer(keeper.find(a, 'data', `guard:${first}`).outcome)).to.equal('FENCED');
-    expect(acquired(a, 'more', `guard:${first}`)).to.equal('FENCED');
+    const first = tokenOf(acquireExclusive(a, 'guard'));
+    expect(acquireExclusive(a, 'data', `guard:${first}`)).to.be.an('array');
+    fixture.release(a, 'guard');
+    const second = tokenOf(acquireExclusive(b, 'guard'));
+    expect(responseOf(fixture.find(b, 'data', `guard:${second}`).outcome), 'a fenced read').to.be.an('array');
+    expect(responseOf(fixture.find(a, 'data', `guard:${first}`).outcome)).to.equal('FENCED');
+    expect(acquireExclusive(a, 'more', `guard:${first}`)).to.equal('FENCED');
   });
 
   it('rejects a token that is lower than all held tokens, even if no newer token of its lock was seen', () => {
-    const first = tokenIn(acquired(a, 'guard'));
-    keeper.release(a, 'guard');
-    acquired(b, 'data');
-    expect(acquired(a, 'more', `guard:${first}`)).to.equal('FENCED');
+    const first = tokenOf(acquireExclusive(a, 'guard'));
+    fixture.release(a, 'guard');
+    acquireExclusive(b, 'data');
+    expect(acquireExclusive(a, 'more', `guard:${first}`)).to.equal('FENCED');
   });
 
   it('rejects all waiters with a stale token together, so that removing one does not grant the lock to another', () => {
-    const fenced = { wait_ms: 1000, fence: `guard:${tokenIn(acquired(a, 'guard'))}` };
-    keeper.acquire(other, ['data'], S);
+    const fenced = { wait_ms: 1000, fence: `guard:${tokenOf(acquireExclusive(a, 'guard'))}` };
+    fixture.acquire(other, ['data'], S);
     // Both wait for `data` under the same fence: b only because it must not pass a.
-    expect(answer(keeper.acquire(a, ['data'], X, fenced).outcome)).to.equal('PENDING');
-    expect(answer(keeper.acquire(b, ['data'], S, fenced).outcome)).to.equal('PENDING');
-    keeper.release(a, 'guard');
-    const next = tokenIn(acquired(other, 'guard'));
-    const { settled } = keeper.find(other, 'data', `guard:${next}`);
-    expect(settled.map(({ session, outcome }) => [session, answer(outcome)])).to.deep.equal([
+    expect(responseOf(fixture.acquire(a, ['data'], X, fenced).outcome)).to.equal('PENDING');
+    expect(responseOf(fixture.acquire(b, ['data'], S, fenced).outcome)).to.equal('PENDING');
+    fixture.release(a, 'guard');
+    const next = tokenOf(acquireExclusive(other, 'guard'));
+    const { settled } = fixture.find(other, 'data', `guard:${next}`);
+    expect(settled.map(({ session, outcome }) => [session, responseOf(outcome)])).to.deep.equal([
       [a, 'FENCED'],
       [b, 'FENCED'],
     ]);
-    expect(keeper.held().filter(([, lock]) => lock === 'data')).to.have.length(1);
+    expect(fixture.held().filter(([, lock]) => lock === 'data')).to.have.length(1);
   });
 
   it('grants the lock to the next waiter when a waiter with a stale token is rejected', () => {
-    const fenced = { wait_ms: 1000, fence: `guard:${tokenIn(acquired(a, 'guard'))}` };
-    keeper.acquire(other, ['data'], S);
-    keeper.acquire(a, ['data'], X, fenced);
-    expect(answer(keeper.acquire(b, ['data'], S, { wait_ms: 1000 }).outcome)).to.equal('PENDING');
-    keeper.release(a, 'guard');
-    const next = tokenIn(acquired(other, 'guard'));
-    const { settled } = keeper.find(other, 'data', `guard:${next}`);
-    const told = new Map(settled.map(({ session, outcome }) => [session, answer(outcome)]));
-    expect(told.get(a)).to.equal('FENCED');
-    expect(told.get(b)).to.be.an('array');
+    const fenced = { wait_ms: 1000, fence: `guard:${tokenOf(acquireExclusive(a, 'guard'))}` };
+    fixture.acquire(other, ['data'], S);
+    fixture.acquire(a, ['data'], X, fenced);
+    expect(responseOf(fixture.acquire(b, ['data'], S, { wait_ms: 1000 }).outcome)).to.equal('PENDING');
+    fixture.release(a, 'guard');
+    const next = tokenOf(acquireExclusive(other, 'guard'));
+    const { settled } = fixture.find(other, 'data', `guard:${next}`);
+    const outcomes = new Map(settled.map(({ session, outcome }) => [session, responseOf(outcome)]));
+    expect(outcomes.get(a)).to.equal('FENCED');
+    expect(outcomes.get(b)).to.be.an('array');
   });
 });
 
 /** What happens to the locks: something is asked for, let go of, made stronger or weaker, its session ends, or time passes. */
-type Deed = {
+type LockAction = {
   readonly do: 'acquire' | 'release' | 'convert' | 'end' | 'wait';
-  readonly who: number;
+  readonly sessionIndex: number;
   readonly lock: number;
   readonly mode: number;
 };
@@ -152,9 +152,18 @@ type Deed = {
 const LOCKS = ['k1', 'k2', 'k3', 'k4'];
 const SESSIONS = 5;
 
-const deeds = fc.array(
+const lockActions = fc.array(
   fc.record({
-    do: fc.constantFrom<Deed['do'][]>('acquire', 'acquire', 'acquire', 'release', 'release', 'convert', 'wait', 'end'),
+    do: fc.constantFrom<LockAction['do'][]>(
+      'acquire',
+      'acquire',
+      'acquire',
+      'release',
+      'release',
+      'convert',
+      'wait',
+      'end',
+    ),
     who: fc.nat(SESSIONS - 1),
     lock: fc.nat(LOCKS.length - 1),
     mode: fc.constantFrom(1, 2, 3),
@@ -166,26 +175,26 @@ describe('token low-water mark computed by the lock service', () => {
   it("never causes a shard to reject a current holder's token, however late the shard receives the mark", () => {
     let checked = 0;
     fc.assert(
-      fc.property(deeds, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
-        const keeper = new Keeper(SESSIONS);
-        const s0 = new Replica(createShardMachine('s0'));
+      fc.property(lockActions, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
+        const fixture = new LockFixture(SESSIONS);
+        const s0 = new TestReplica(createShardMachine('s0'));
         const floors: number[] = [];
         let lane = 0;
-        list.forEach(({ do: what, who, lock: which, mode }, i) => {
-          const session = keeper.sessions[who] ?? 0;
-          const lock = LOCKS[which] ?? '';
-          if (what === 'acquire')
-            keeper.acquire(session, [lock], mode, { wait_ms: 50, hold_ms: mode === 2 ? 100 : 0, delay_ms: 40 });
-          else if (what === 'release') keeper.release(session, lock);
-          else if (what === 'convert') keeper.convert(session, lock, mode, 50);
-          else if (what === 'wait') keeper.c.wait(30);
-          else keeper.replace(session);
-          floors.push(keeper.group.locks.lowestHeldToken(keeper.c.index));
+        list.forEach(({ do: action, who: sessionIndex, lock: lockIndex, mode }, i) => {
+          const session = fixture.sessions[sessionIndex] ?? 0;
+          const lock = LOCKS[lockIndex] ?? '';
+          if (action === 'acquire')
+            fixture.acquire(session, [lock], mode, { wait_ms: 50, hold_ms: mode === 2 ? 100 : 0, delay_ms: 40 });
+          else if (action === 'release') fixture.release(session, lock);
+          else if (action === 'convert') fixture.convert(session, lock, mode, 50);
+          else if (action === 'wait') fixture.c.advance(30);
+          else fixture.replaceSession(session);
+          floors.push(fixture.group.locks.lowestHeldToken(fixture.c.index));
           // The shard hears of one of the last floors, not always of the newest.
           s0.apply(encodeFencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
-          for (const [, name, token] of keeper.held()) {
+          for (const [, name, token] of fixture.held()) {
             lane++;
-            const outcome = s0.ask(1, lane, 'queue.size', [], { fence: `${name}:${token}`, confirmed: lane - 1 });
+            const outcome = s0.execute(1, lane, 'queue.size', [], { fence: `${name}:${token}`, confirmed: lane - 1 });
             expect(outcome, `${name}:${token} is held`).to.equal(0);
             checked++;
           }

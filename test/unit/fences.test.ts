@@ -15,8 +15,8 @@ import { Tables } from '../../node/services/tables.js';
 import { formatFence, parseFence } from '../../protocol/fence.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { openEntry } from './entries.js';
-import { answer, envelopeOf, Replica, valueBytes } from './replica.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { commandEnvelope, encodedValue, responseOf, TestReplica } from './replica.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
 const A = 11;
 const B = 12;
@@ -54,23 +54,23 @@ describe('fence syntax', () => {
 });
 
 describe('fenced commands in a Raft group', () => {
-  let s0: Replica;
+  let s0: TestReplica;
   let lanes: Map<number, number>;
 
   beforeEach(() => {
-    s0 = new Replica(createShardMachine('s0'));
+    s0 = new TestReplica(createShardMachine('s0'));
     lanes = new Map();
   });
 
-  const next = (session: number) => {
+  const nextSequence = (session: number) => {
     lanes.set(session, (lanes.get(session) ?? 0) + 1);
     return lanes.get(session) ?? 0;
   };
   const enqueue = (fence: string, session = A) =>
-    s0.ask(session, next(session), 'queue.enqueue', [valueBytes('x')], { fence });
+    s0.execute(session, nextSequence(session), 'queue.enqueue', [encodedValue('x')], { fence });
   const dequeue = (fence: string, wait_ms = 0, session = A) =>
-    s0.run(session, next(session), 'queue.dequeue', [wait_ms], { fence });
-  const size = (fence: string, session = A) => s0.ask(session, next(session), 'queue.size', [], { fence });
+    s0.run(session, nextSequence(session), 'queue.dequeue', [wait_ms], { fence });
+  const size = (fence: string, session = A) => s0.execute(session, nextSequence(session), 'queue.size', [], { fence });
 
   it('rejects a token below the highest seen for its lock, and accepts equal or higher tokens', () => {
     expect(enqueue('deploy:5')).to.equal(1);
@@ -83,7 +83,7 @@ describe('fenced commands in a Raft group', () => {
 
   it('reports the highest seen token in the FENCED error', () => {
     enqueue('deploy:9');
-    const { outcome } = s0.run(A, next(A), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:5' });
+    const { outcome } = s0.run(A, nextSequence(A), 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' });
     expect(outcome).to.deep.equal({
       form: 'refusal',
       code: 'FENCED',
@@ -94,23 +94,26 @@ describe('fenced commands in a Raft group', () => {
 
   it('does not execute a rejected command, but consumes its sequence number', () => {
     enqueue('deploy:9');
-    const refused = next(A);
-    expect(s0.ask(A, refused, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:5' })).to.equal('FENCED');
-    expect(s0.look('queue.size', [])).to.equal(1);
-    expect(s0.ask(A, refused, 'queue.enqueue', [valueBytes('x')]), 'a retry with the same sequence number').to.equal(
+    const rejectedSequence = nextSequence(A);
+    expect(s0.execute(A, rejectedSequence, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' })).to.equal(
       'FENCED',
     );
+    expect(s0.query('queue.size', [])).to.equal(1);
+    expect(
+      s0.execute(A, rejectedSequence, 'queue.enqueue', [encodedValue('x')]),
+      'a retry with the same sequence number',
+    ).to.equal('FENCED');
     expect(enqueue('')).to.equal(2);
   });
 
   it('returns the cached response for a retry, even if a newer token has been seen since', () => {
-    const [written, read] = [next(A), next(A)];
-    const write = () => s0.ask(A, written, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:5' });
-    const look = () => s0.ask(A, read, 'queue.size', [], { fence: 'deploy:5' });
-    expect([write(), look()]).to.deep.equal([1, 1]);
+    const [written, read] = [nextSequence(A), nextSequence(A)];
+    const write = () => s0.execute(A, written, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' });
+    const readSize = () => s0.execute(A, read, 'queue.size', [], { fence: 'deploy:5' });
+    expect([write(), readSize()]).to.deep.equal([1, 1]);
     enqueue('deploy:9', B);
-    expect([write(), look()]).to.deep.equal([1, 1]);
-    expect(s0.look('queue.size', [])).to.equal(2);
+    expect([write(), readSize()]).to.deep.equal([1, 1]);
+    expect(s0.query('queue.size', [])).to.equal(2);
   });
 
   it('serves a fenced read at its log position, and records its token as it does for a write', () => {
@@ -122,42 +125,45 @@ describe('fenced commands in a Raft group', () => {
   });
 
   it('accepts a read as a command only if it has a fence', () => {
-    expect(s0.ask(A, next(A), 'queue.size', [])).to.equal('INVALID');
-    expect(s0.ask(A, next(A), 'session.list', [], { fence: 'deploy:5' }), 'a read of another Raft group').to.equal(
-      'UNKNOWN_COMMAND',
-    );
+    expect(s0.execute(A, nextSequence(A), 'queue.size', [])).to.equal('INVALID');
+    expect(
+      s0.execute(A, nextSequence(A), 'session.list', [], { fence: 'deploy:5' }),
+      'a read of another Raft group',
+    ).to.equal('UNKNOWN_COMMAND');
   });
 
   it('rejects a malformed fence with INVALID without executing the command', () => {
     for (const fence of ['deploy', 'deploy:', ':5', 'deploy:0', 'deploy:x'])
       expect(enqueue(fence), fence).to.equal('INVALID');
-    expect(s0.look('queue.size', [])).to.equal(0);
+    expect(s0.query('queue.size', [])).to.equal(0);
   });
 
   it('records the token of a command that is rejected for another reason', () => {
-    s0.ask(B, next(B), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9', name: 'no-such-queue' });
+    s0.execute(B, nextSequence(B), 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:9', name: 'no-such-queue' });
     expect(enqueue('deploy:5')).to.equal('FENCED');
   });
 
   it('does not record the token of a command that is rejected with LANE_GAP or RETRY', () => {
     enqueue('deploy:5');
-    expect(s0.ask(B, 7, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' })).to.equal('LANE_GAP');
-    const dead = envelopeOf('s0', 13, 1, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' });
+    expect(s0.execute(B, 7, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:9' })).to.equal('LANE_GAP');
+    const fromExpiredSession = commandEnvelope('s0', 13, 1, 'queue.enqueue', [encodedValue('x')], {
+      fence: 'deploy:9',
+    });
     s0.apply(encodeSweepEntry(50, []));
-    expect(answer(s0.apply(encodeFirstCommandEntry(49, dead)).outcome)).to.equal('RETRY');
+    expect(responseOf(s0.apply(encodeFirstCommandEntry(49, fromExpiredSession)).outcome)).to.equal('RETRY');
     expect(enqueue('deploy:5')).to.equal(2);
   });
 
   it('checks the fence of lane.confirm and lane.void too', () => {
     enqueue('deploy:9');
-    expect(s0.ask(A, next(A), 'lane.confirm', [[1]], { fence: 'deploy:9' })).to.equal(null);
-    expect(s0.ask(A, next(A), 'lane.confirm', [[1]], { fence: 'deploy:5' })).to.equal('FENCED');
-    expect(s0.ask(A, next(A), 'lane.void', [], { fence: 'deploy:5' })).to.equal('FENCED');
+    expect(s0.execute(A, nextSequence(A), 'lane.confirm', [[1]], { fence: 'deploy:9' })).to.equal(null);
+    expect(s0.execute(A, nextSequence(A), 'lane.confirm', [[1]], { fence: 'deploy:5' })).to.equal('FENCED');
+    expect(s0.execute(A, nextSequence(A), 'lane.void', [], { fence: 'deploy:5' })).to.equal('FENCED');
   });
 
   it('rejects session.open with a stale or malformed fence', () => {
-    const c = new Replica(createCoordinationMachine().machine);
-    const open = (fence: string) => c.ask(0, 0, 'session.open', ['cli-1', 10_000], { fence });
+    const c = new TestReplica(createCoordinationMachine().machine);
+    const open = (fence: string) => c.execute(0, 0, 'session.open', ['cli-1', 10_000], { fence });
     expect(open('deploy')).to.equal('INVALID');
     expect(open('deploy:9')).to.equal(2);
     expect(open('deploy:5')).to.equal('FENCED');
@@ -165,33 +171,39 @@ describe('fenced commands in a Raft group', () => {
 
   it('restores seen tokens, the low-water mark and fenced waiters from stored rows', () => {
     const tables = new Tables();
-    s0 = new Replica(createShardMachine('s0', tables));
+    s0 = new TestReplica(createShardMachine('s0', tables));
     enqueue('deploy:9');
     s0.apply(encodeFencesEntry(4));
     dequeue('deploy:9');
-    expect(answer(dequeue('build:6', 1000).outcome)).to.equal('PENDING');
+    expect(responseOf(dequeue('build:6', 1000).outcome)).to.equal('PENDING');
     const { index } = s0;
-    s0 = new Replica(createShardMachine('s0'));
+    s0 = new TestReplica(createShardMachine('s0'));
     s0.index = index;
-    feedRows(rowsOf(tables), s0.machine);
+    loadRows(rowsOf(tables), s0.machine);
     s0.machine.onRestored(0);
     expect(enqueue('deploy:8')).to.equal('FENCED');
     expect(enqueue('third:3'), 'below the low-water mark').to.equal('FENCED');
-    const { settled } = s0.run(B, next(B), 'queue.size', [], { fence: 'build:7' });
-    expect(settled.map(({ outcome }) => answer(outcome))).to.deep.equal(['FENCED']);
+    const { settled } = s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'build:7' });
+    expect(settled.map(({ outcome }) => responseOf(outcome))).to.deep.equal(['FENCED']);
   });
 
   describe('waiting commands', () => {
-    const told = (settled: readonly { session: number; lane: number; outcome: unknown }[]) =>
-      settled.map(({ session, lane, outcome }) => [session, lane, answer(outcome as Parameters<typeof answer>[0])]);
+    const outcomesOf = (settled: readonly { session: number; lane: number; outcome: unknown }[]) =>
+      settled.map(({ session, lane, outcome }) => [
+        session,
+        lane,
+        responseOf(outcome as Parameters<typeof responseOf>[0]),
+      ]);
 
     it('rejects a waiter with an older token before executing the command that has the newer token', () => {
-      expect(answer(dequeue('deploy:5', 1000).outcome)).to.equal('PENDING');
-      const { settled, outcome } = s0.run(B, next(B), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' });
-      expect(told(settled)).to.deep.equal([[A, 1, 'FENCED']]);
-      expect(answer(outcome)).to.equal(1);
+      expect(responseOf(dequeue('deploy:5', 1000).outcome)).to.equal('PENDING');
+      const { settled, outcome } = s0.run(B, nextSequence(B), 'queue.enqueue', [encodedValue('x')], {
+        fence: 'deploy:9',
+      });
+      expect(outcomesOf(settled)).to.deep.equal([[A, 1, 'FENCED']]);
+      expect(responseOf(outcome)).to.equal(1);
       expect(size('deploy:9', B), 'the enqueued message was not delivered to the stale waiter').to.equal(1);
-      expect(s0.ask(A, 1, 'queue.dequeue', [1000], { fence: 'deploy:5' }), 'a retry').to.equal('FENCED');
+      expect(s0.execute(A, 1, 'queue.dequeue', [1000], { fence: 'deploy:5' }), 'a retry').to.equal('FENCED');
     });
 
     it("keeps waiters that have the current token, another lock's token or no fence", () => {
@@ -200,10 +212,10 @@ describe('fenced commands in a Raft group', () => {
       dequeue('alpha:1', 1000);
       dequeue('', 1000);
       dequeue('deploy:9', 1000, B);
-      expect(s0.run(B, next(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal([]);
+      expect(s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal([]);
       for (let id = 1; id <= 5; id++) {
-        const { settled } = s0.run(B, next(B), 'queue.enqueue', [valueBytes(id)], { fence: 'deploy:9' });
-        expect(told(settled)[0]?.[2]).to.deep.equal([id, valueBytes(id)]);
+        const { settled } = s0.run(B, nextSequence(B), 'queue.enqueue', [encodedValue(id)], { fence: 'deploy:9' });
+        expect(outcomesOf(settled)[0]?.[2]).to.deep.equal([id, encodedValue(id)]);
       }
     });
 
@@ -212,42 +224,42 @@ describe('fenced commands in a Raft group', () => {
       dequeue('deploy:5', 1000);
       dequeue('deploy:5', 1000);
       const { settled, outcome } = dequeue('deploy:7', 1000, B);
-      expect(told(settled)).to.deep.equal([
+      expect(outcomesOf(settled)).to.deep.equal([
         [A, 1, 'FENCED'],
         [A, 2, 'FENCED'],
         [B, 1, 'FENCED'],
       ]);
-      expect(answer(outcome)).to.equal('PENDING');
+      expect(responseOf(outcome)).to.equal('PENDING');
     });
 
     it('does not affect commands that have already completed, timed out or been cancelled', () => {
       dequeue('deploy:5', 10);
-      expect(told(s0.wait(10).settled)).to.deep.equal([[A, 1, null]]);
+      expect(outcomesOf(s0.advance(10).settled)).to.deep.equal([[A, 1, null]]);
       dequeue('deploy:5', 1000);
       enqueue('', B);
-      const given = next(A);
-      expect(s0.ask(A, given, 'queue.dequeue', [1000], { fence: 'deploy:5' })).to.equal('PENDING');
-      expect(s0.ask(A, given, 'lane.void', [])).to.equal('VOID');
+      const cancelledSequence = nextSequence(A);
+      expect(s0.execute(A, cancelledSequence, 'queue.dequeue', [1000], { fence: 'deploy:5' })).to.equal('PENDING');
+      expect(s0.execute(A, cancelledSequence, 'lane.void', [])).to.equal('VOID');
       dequeue('deploy:5', 1000, 13);
       s0.apply(encodeSweepEntry(50, [13]));
-      expect(s0.run(B, next(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal([]);
-      expect(s0.ask(A, 1, 'queue.dequeue', [10], { fence: 'deploy:5' })).to.equal(null);
+      expect(s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal([]);
+      expect(s0.execute(A, 1, 'queue.dequeue', [10], { fence: 'deploy:5' })).to.equal(null);
     });
 
     it("drops a waiter's fence once the waiter has an outcome", () => {
       // Whatever the way out: what is left of two groups that saw the same tokens is the same.
-      const plain = new Replica(createShardMachine('s0'));
-      for (const one of [s0, plain]) {
-        const fence = one === s0 ? 'deploy:5' : '';
-        one.run(A, 1, 'queue.size', [], { fence: 'deploy:5' });
-        one.run(A, 2, 'queue.dequeue', [1000], { fence });
-        one.run(B, 1, 'queue.enqueue', [valueBytes('x')]);
-        one.run(A, 3, 'queue.dequeue', [1000], { fence });
-        one.run(A, 3, 'lane.void', []);
-        one.run(A, 4, 'queue.dequeue', [10], { fence });
-        one.wait(10);
-        one.run(13, 1, 'queue.dequeue', [1000], { fence });
-        one.apply(encodeSweepEntry(50, [13]));
+      const plain = new TestReplica(createShardMachine('s0'));
+      for (const replica of [s0, plain]) {
+        const fence = replica === s0 ? 'deploy:5' : '';
+        replica.run(A, 1, 'queue.size', [], { fence: 'deploy:5' });
+        replica.run(A, 2, 'queue.dequeue', [1000], { fence });
+        replica.run(B, 1, 'queue.enqueue', [encodedValue('x')]);
+        replica.run(A, 3, 'queue.dequeue', [1000], { fence });
+        replica.run(A, 3, 'lane.void', []);
+        replica.run(A, 4, 'queue.dequeue', [10], { fence });
+        replica.advance(10);
+        replica.run(13, 1, 'queue.dequeue', [1000], { fence });
+        replica.apply(encodeSweepEntry(50, [13]));
       }
       expect(s0.machine.fingerprint()).to.equal(plain.machine.fingerprint());
     });
@@ -266,7 +278,7 @@ describe('fenced commands in a Raft group', () => {
     it("reports the mark in the FENCED error if the lock's own token was discarded", () => {
       enqueue('deploy:5');
       s0.apply(encodeFencesEntry(8));
-      const { outcome } = s0.run(A, next(A), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:7' });
+      const { outcome } = s0.run(A, nextSequence(A), 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:7' });
       expect(outcome).to.deep.include({ details: { lock: 'deploy', token: 7, seen: 0 } });
       expect(outcome).to.deep.include({
         message: 'fencing token deploy:7 is stale: tokens below 8 are no longer held',
@@ -292,7 +304,7 @@ describe('fenced commands in a Raft group', () => {
     it('keeps waiters below the mark until a newer token of their lock arrives', () => {
       dequeue('deploy:5', 1000);
       expect(s0.apply(encodeFencesEntry(8)).settled).to.deep.equal([]);
-      expect(s0.run(B, next(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.have.length(1);
+      expect(s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.have.length(1);
     });
 
     it('discards a limited number of tokens per log entry', () => {
@@ -318,14 +330,14 @@ describe('fenced commands in a Raft group', () => {
 
   describe('limit on tracked locks', () => {
     beforeEach(() => {
-      s0 = new Replica(createShardMachine('s0', new Tables(), { fence_marks_max: 3 }));
+      s0 = new TestReplica(createShardMachine('s0', new Tables(), { fence_marks_max: 3 }));
       for (const fence of ['a:5', 'b:6', 'c:7']) enqueue(fence);
     });
 
     it('rejects fenced commands for further locks with LOCK_LIMIT, and still runs other commands', () => {
-      const before = s0.look('queue.size', []);
+      const before = s0.query('queue.size', []);
       expect(enqueue('d:8')).to.equal('LOCK_LIMIT');
-      expect(s0.look('queue.size', [])).to.equal(before);
+      expect(s0.query('queue.size', [])).to.equal(before);
       expect(enqueue('a:9')).to.equal(4);
       expect(enqueue('b:5')).to.equal('FENCED');
       expect(enqueue('')).to.equal(5);
@@ -342,15 +354,15 @@ describe('fenced commands in a Raft group', () => {
   describe('Raft group that also stores the locks', () => {
     /** A group whose floor is its own, in which everything is fenced by locks of which the lowest token held is `floor`. */
     let floor: number;
-    const own = (marks_max: number) => {
+    const createGroupWithOwnFloor = (marks_max: number) => {
       const tables = new Tables();
       const fences = new FencingTokens(tables, marks_max, () => floor);
-      s0 = new Replica(new GroupMachine('s0', tables, [new QueueService(tables)], undefined, undefined, fences));
+      s0 = new TestReplica(new GroupMachine('s0', tables, [new QueueService(tables)], undefined, undefined, fences));
     };
 
     beforeEach(() => {
       floor = 0;
-      own(3);
+      createGroupWithOwnFloor(3);
     });
 
     it("rejects a token below the low-water mark as of the command's log entry", () => {
@@ -370,19 +382,19 @@ describe('fenced commands in a Raft group', () => {
     });
 
     it('queries the low-water mark with the log index of the command being checked', () => {
-      const asked: number[] = [];
+      const queriedIndexes: number[] = [];
       const fences = new FencingTokens(new Tables(), 3, (index) => {
-        asked.push(index);
+        queriedIndexes.push(index);
         return index;
       });
       expect(fences.checkAndRecord({ lock: 'deploy', token: 41 }, 41)).to.equal(undefined);
       expect(fences.checkAndRecord({ lock: 'deploy', token: 41 }, 42)).to.deep.include({ code: 'FENCED' });
-      expect(asked).to.deep.equal([41, 42]);
+      expect(queriedIndexes).to.deep.equal([41, 42]);
     });
   });
 
   it('ignores low-water mark entries in the coordination group', () => {
-    const c = new Replica(createCoordinationMachine().machine);
+    const c = new TestReplica(createCoordinationMachine().machine);
     c.apply(openEntry('cli-1', 10_000));
     c.apply(encodeFencesEntry(1000));
     expect(c.machine.ignoredEntries).to.equal(1);

@@ -11,7 +11,7 @@ import { HASH_BYTES } from '../../protocol/services/files.js';
 import { pseudoRandomBytes, sha256, splitIntoChunks } from '../simulation/file-client.js';
 
 /** Chunks that all nodes have. */
-class Chunks {
+class FakeChunkStore {
   readonly all = new Map<string, Buffer>();
   /** Bytes of chunks that were read. */
   read_bytes = 0;
@@ -26,7 +26,7 @@ class Chunks {
     for (const chunk of splitIntoChunks(data).chunks) this.all.set(hashToString(sha256(chunk)), chunk);
   }
 
-  make({ chunk, data, prefix }: ChunkData): void {
+  store({ chunk, data, prefix }: ChunkData): void {
     const before = prefix === null ? Buffer.alloc(0) : (this.all.get(prefix.parent) ?? Buffer.alloc(0));
     const all = Buffer.concat([before.subarray(0, prefix?.parentBytes ?? 0), data]);
     expect(hashToString(sha256(all))).to.equal(chunk);
@@ -34,9 +34,9 @@ class Chunks {
   }
 }
 
-function appendingTo(chunks: Chunks): Appender {
-  const growing = new IncrementalHashes((chunk, done) => chunks.read(chunk, (_, data) => done(data)));
-  return new Appender({ read: chunks.read } as never, growing);
+function createAppender(chunks: FakeChunkStore): Appender {
+  const hashes = new IncrementalHashes((chunk, done) => chunks.read(chunk, (_, data) => done(data)));
+  return new Appender({ read: chunks.read } as never, hashes);
 }
 
 /** A file as its row has it, put in one go, or by one who appends. */
@@ -63,21 +63,21 @@ describe('server-side file append', () => {
     );
     fc.assert(
       fc.property(size, fc.array(fc.record({ more, isNew: fc.boolean() }), { maxLength: 4 }), (first, steps) => {
-        const chunks = new Chunks();
-        let appending = appendingTo(chunks);
+        const chunks = new FakeChunkStore();
+        let appender = createAppender(chunks);
         let data = pseudoRandomBytes(first);
         chunks.add(data);
         for (const { more, isNew } of steps) {
           // Another node, or one that was started anew, remembers nothing.
-          if (isNew) appending = appendingTo(chunks);
+          if (isNew) appender = createAppender(chunks);
           const added = pseudoRandomBytes(more, more);
           const before = data.length === 0 ? undefined : versionOf(data, true);
           data = Buffer.concat([data, added]);
-          const { root, size, sha256: whole, hashState } = versionOf(data, true);
-          appending.append(before, added, (error, appended) => {
+          const { root, size, sha256: fileHash, hashState } = versionOf(data, true);
+          appender.append(before, added, (error, appended) => {
             expect(error).to.equal(null);
-            expect(appended).to.include({ root, size, sha256: whole, hashState });
-            for (const bytes of appended?.newChunks ?? []) chunks.make(bytes);
+            expect(appended).to.include({ root, size, sha256: fileHash, hashState });
+            for (const bytes of appended?.newChunks ?? []) chunks.store(bytes);
             const names = splitIntoChunks(data).chunks.map((chunk) => hashToString(sha256(chunk)));
             expect(new Set(appended?.chunks)).to.deep.equal(new Set(names));
             for (const name of names) expect(chunks.all.has(name)).to.equal(true);
@@ -89,16 +89,16 @@ describe('server-side file append', () => {
   });
 
   it("reads only the file's index, and writes only the appended bytes and one hash", () => {
-    const chunks = new Chunks();
-    const appending = appendingTo(chunks);
+    const chunks = new FakeChunkStore();
+    const appender = createAppender(chunks);
     let data = pseudoRandomBytes(3 * CHUNK_BYTES + 200_000);
     chunks.add(data);
     for (let i = 0; i < 10; i++) {
       const line = Buffer.from(`line ${i}\n`);
-      appending.append(versionOf(data, true), line, (_, appended) => {
+      appender.append(versionOf(data, true), line, (_, appended) => {
         const made = appended?.newChunks ?? [];
         expect(made.map(({ data }) => data.length)).to.deep.equal([line.length, 32]);
-        for (const bytes of made) chunks.make(bytes);
+        for (const bytes of made) chunks.store(bytes);
       });
       if (i === 0) chunks.read_bytes = 0;
       data = Buffer.concat([data, line]);
@@ -108,17 +108,19 @@ describe('server-side file append', () => {
   });
 
   it('returns null for a multi-chunk file without a stored hash state, so that the client appends instead', () => {
-    const chunks = new Chunks();
+    const chunks = new FakeChunkStore();
     const data = pseudoRandomBytes(CHUNK_BYTES + 10);
     chunks.add(data);
-    appendingTo(chunks).append(versionOf(data, false), Buffer.from('x'), (error, appended) =>
+    createAppender(chunks).append(versionOf(data, false), Buffer.from('x'), (error, appended) =>
       expect([error, appended]).to.deep.equal([null, null]),
     );
   });
 
   it("fails with NO_COPY if the file's last chunk is unavailable", () => {
-    appendingTo(new Chunks()).append(versionOf(pseudoRandomBytes(10), true), Buffer.from('x'), (error, appended) =>
-      expect([error?.code, appended]).to.deep.equal(['NO_COPY', null]),
+    createAppender(new FakeChunkStore()).append(
+      versionOf(pseudoRandomBytes(10), true),
+      Buffer.from('x'),
+      (error, appended) => expect([error?.code, appended]).to.deep.equal(['NO_COPY', null]),
     );
   });
 });

@@ -8,47 +8,49 @@ import { TimerHeap } from '../../protocol/alarms.js';
 import { VirtualTime } from './virtual-time.js';
 
 /** A node with two small files, `a` and `b`. `names` is what it knows of them; null: a snapshot is taking the place of it. */
-function node() {
+function createNode() {
   const clock = new VirtualTime();
-  const alarms = new TimerHeap(clock);
+  const timers = new TimerHeap(clock);
   const paths = ['a', 'b'];
   const all = {
     fileAfter: (after: string) => {
-      const path = paths.find((one) => one > after);
+      const path = paths.find((candidate) => candidate > after);
       return path === undefined ? undefined : [path, { versions: [{ number: 1, root: path, size: 5 }] }];
     },
     versionsOf: (path: string) => (paths.includes(path) ? [{ number: 1, root: path, size: 5 }] : undefined),
   } as unknown as FileService;
-  const own = { read: (_: string, done: (data: Buffer) => void) => clock.defer(() => done(Buffer.from('hello'))) };
-  const it = { names: all as FileService | null, all, clock };
-  const checking = new Scrubber(own as never, {} as never, () => {}, alarms);
-  const words = new FileAdmin(alarms, checking, () => it.names, {} as never);
-  const ask = (word: string, path?: string) => {
-    const told: (ScrubProgress | string)[] = [];
-    words.runAdminRequest(word, path === undefined ? {} : { path }, (error, value) =>
-      told.push(error === null ? (value as ScrubProgress) : (error as Error & { code: string }).code),
-    );
-    return told;
+  const localChunks = {
+    read: (_: string, done: (data: Buffer) => void) => clock.defer(() => done(Buffer.from('hello'))),
   };
-  return Object.assign(it, { ask });
+  const fixture = { names: all as FileService | null, all, clock };
+  const scrubber = new Scrubber(localChunks as never, {} as never, () => {}, timers);
+  const requests = new FileAdmin(timers, scrubber, () => fixture.names, {} as never);
+  const ask = (command: string, path?: string) => {
+    const results: (ScrubProgress | string)[] = [];
+    requests.runAdminRequest(command, path === undefined ? {} : { path }, (error, value) =>
+      results.push(error === null ? (value as ScrubProgress) : (error as Error & { code: string }).code),
+    );
+    return results;
+  };
+  return Object.assign(fixture, { ask });
 }
 
 describe('file verification during a snapshot install', () => {
   it('reports a full scan as unfinished until the file metadata is available again', () => {
-    const files = node();
+    const files = createNode();
     const first = files.ask('verify');
     files.clock.step();
     files.names = null;
     files.clock.pass(5000);
     expect(first).to.deep.equal([{ checked: 1, bad: 0, repaired: 0, bytes: 5, done: false }]);
-    const then = files.ask('verify');
+    const second = files.ask('verify');
     files.names = files.all;
     files.clock.pass(5000);
-    expect(then).to.deep.equal([{ checked: 2, bad: 0, repaired: 0, bytes: 10, done: true }]);
+    expect(second).to.deep.equal([{ checked: 2, bad: 0, repaired: 0, bytes: 10, done: true }]);
   });
 
   it('rejects a request for one path with RETRY instead of NO_SUCH_FILE', () => {
-    const files = node();
+    const files = createNode();
     files.names = null;
     expect([files.ask('verify', 'a'), files.ask('locate', 'a')]).to.deep.equal([['RETRY'], ['RETRY']]);
     files.names = files.all;

@@ -20,39 +20,39 @@ describe('chunk garbage collection', () => {
     };
     const names = { chunks: 0, behind: () => [] };
     const tasks: (() => void)[] = [];
-    const ended: (number | null)[] = [];
+    const results: (number | null)[] = [];
     let time = KEEP_MS;
     const host = {
       metadata: () => names as never,
       clusterTime: () => time,
       defer: (task: () => void) => tasks.push(task),
     };
-    const collecting = new GarbageCollector(host, { store } as never, new GracePeriods(KEEP_MS), KEEP_MS);
-    const run = () => collecting.collect((unneeded) => ended.push(unneeded));
+    const collector = new GarbageCollector(host, { store } as never, new GracePeriods(KEEP_MS), KEEP_MS);
+    const run = () => collector.collect((unneeded) => results.push(unneeded));
     run();
-    const left = chunks.size;
+    const remaining = chunks.size;
     time += KEEP_MS;
     tasks.shift()?.();
-    expect([ended, left > 0, chunks.size]).to.deep.equal([[null], true, left]);
+    expect([results, remaining > 0, chunks.size]).to.deep.equal([[null], true, remaining]);
     run();
     while (tasks.length > 0) tasks.shift()?.();
-    expect([ended[1], chunks.size]).to.deep.equal([left, 0]);
+    expect([results[1], chunks.size]).to.deep.equal([remaining, 0]);
   });
 
   it('waits for the grace period after a node starts, even if its cluster time then jumps far ahead', () => {
     const clock = new VirtualTime();
-    const alarms = new TimerHeap(clock);
+    const timers = new TimerHeap(clock);
     let time = 0;
     const runs: number[] = [];
-    const collecting = {
+    const collector = {
       collect(done: (unneeded: number) => void) {
         runs.push(clock.now());
         done(0);
       },
     };
     const host = { metadata: () => ({ fileAfter: () => undefined }) as never, clusterTime: () => time };
-    const rounds = new MaintenanceScheduler(host, alarms, collecting as never, { scrubAll() {} } as never, KEEP_MS);
-    rounds.start();
+    const scheduler = new MaintenanceScheduler(host, timers, collector as never, { scrubAll() {} } as never, KEEP_MS);
+    scheduler.start();
     clock.after(KEEP_MS / 100, () => {
       time = 100 * KEEP_MS;
     });

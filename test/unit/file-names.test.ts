@@ -9,10 +9,10 @@ import { fileMajority } from '../../protocol/replication.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { openEntry } from './entries.js';
 import { FileGroup, hashOfText } from './file-words.js';
-import { FIRST_MEMBERS, newcomer } from './map-words.js';
-import { envelopeOf, Replica } from './replica.js';
-import { restless } from './restless-table.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { INITIAL_MEMBERS, testMember } from './map-words.js';
+import { commandEnvelope, TestReplica } from './replica.js';
+import { rebuildingTable } from './restless-table.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
 const HOUR = 3_600_000;
 
@@ -32,7 +32,7 @@ describe('file metadata', () => {
   it('lists the most recently stored files with the nodes that lack them', () => {
     const c = new FileGroup();
     for (const path of ['a', 'b', 'c']) c.put(path, path);
-    c.put('a', 'again', { on: ['n1', 'n2'] });
+    c.put('a', 'again', { holders: ['n1', 'n2'] });
     c.remove('c');
     expect(c.files.recentFiles()).to.deep.equal([
       { path: 'a', version: 4, size: 5, on: ['n1', 'n2'], missing: ['n3'] },
@@ -52,13 +52,15 @@ describe('file metadata', () => {
   it("keeps a version's content type and attributes for as long as the version exists, including after a move", () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, versions_max: 2, described_max: 4 } });
     c.put('x', 'one', { type: 'text/plain' });
-    expect([c.said('x'), c.said('y')]).to.deep.equal(['text/plain by ada', undefined]);
-    c.put('x', 'one, two', { iff: 1 });
-    expect(c.said('x'), 'a conditional put, such as an append, inherits the description').to.equal('text/plain by ada');
+    expect([c.descriptionOf('x'), c.descriptionOf('y')]).to.deep.equal(['text/plain by ada', undefined]);
+    c.put('x', 'one, two', { ifVersion: 1 });
+    expect(c.descriptionOf('x'), 'a conditional put, such as an append, inherits the description').to.equal(
+      'text/plain by ada',
+    );
     c.move('x', 'y');
-    expect(c.said('y')).to.equal('text/plain by ada');
+    expect(c.descriptionOf('y')).to.equal('text/plain by ada');
     c.put('x', 'three');
-    expect([c.said('x'), c.said('x', 2)]).to.deep.equal(['', 'text/plain by ada']);
+    expect([c.descriptionOf('x'), c.descriptionOf('x', 2)]).to.deep.equal(['', 'text/plain by ada']);
     expect([
       c.put('a', '', { type: 'a/b' }),
       c.put('b', '', { type: 'a/b' }),
@@ -86,21 +88,21 @@ describe('file metadata', () => {
   it("counts cluster downtime towards a file's age and a removed file's retention period", () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, removed_ms: 10 * HOUR } });
     const { group } = c.map;
-    const clocks = (wall: number) => c.map.enter(encodeTimestampEntry(wall, false));
+    const setWallTime = (wall: number) => c.map.applyEntry(encodeTimestampEntry(wall, false));
     c.put('old', 'stored by a release without timestamps');
     group.wait(HOUR);
-    clocks(1000 * HOUR);
+    setWallTime(1000 * HOUR);
     c.put('x', 'one');
     c.put('y', 'two');
     c.remove('y');
     expect([c.age('old'), c.age('x'), c.age('y', 3)]).to.deep.equal([HOUR, 0, 0]);
     // The cluster was stopped for nine hours.
-    clocks(1009 * HOUR);
+    setWallTime(1009 * HOUR);
     expect([c.age('old'), c.age('x')]).to.deep.equal([10 * HOUR, 9 * HOUR]);
     expect(c.versions('y')).to.deep.equal(['4 removed', '3 of 3 bytes']);
     // What was sent before that still counts.
-    expect(c.put('z', 'three', { staged: HOUR / 4 })).to.deep.equal([5]);
-    clocks(1010 * HOUR);
+    expect(c.put('z', 'three', { stagedAgo_ms: HOUR / 4 })).to.deep.equal([5]);
+    setWallTime(1010 * HOUR);
     expect(c.versions('y')).to.deep.equal([]);
   });
 
@@ -123,57 +125,59 @@ describe('file metadata', () => {
 
   it('applies a conditional put or remove only if the current version matches', () => {
     const c = new FileGroup();
-    expect([c.put('x', 'one', { iff: 1 }), c.put('x', 'one', { iff: 0 })]).to.deep.equal(['CONFLICT', [1]]);
-    expect([c.put('x', 'two', { iff: 0 }), c.remove('x', 2), c.remove('x', 1)]).to.deep.equal([
+    expect([c.put('x', 'one', { ifVersion: 1 }), c.put('x', 'one', { ifVersion: 0 })]).to.deep.equal(['CONFLICT', [1]]);
+    expect([c.put('x', 'two', { ifVersion: 0 }), c.remove('x', 2), c.remove('x', 1)]).to.deep.equal([
       'CONFLICT',
       'CONFLICT',
       [2],
     ]);
-    expect(c.put('x', 'two', { iff: 0 })).to.deep.equal([3]);
+    expect(c.put('x', 'two', { ifVersion: 0 })).to.deep.equal([3]);
   });
 
   it('rejects a put with RESTAGE unless its chunks were recently staged on a majority of nodes', () => {
     const c = new FileGroup();
     const staged_ms_max = FILE_SERVICE.limits.staged_ms_max.value;
     c.map.group.wait(staged_ms_max + 1);
-    expect(c.put('x', 'one', { on: ['n1'] })).to.equal('RESTAGE');
-    expect(c.put('x', 'one', { on: ['n1', 'n9'] })).to.equal('RESTAGE');
-    expect(c.put('x', 'one', { staged: staged_ms_max + 1 })).to.equal('RESTAGE');
-    expect(c.put('x', 'one', { staged: -1 })).to.equal('RESTAGE');
-    expect(c.put('x', 'one', { on: ['n3', 'n1'], staged: staged_ms_max })).to.deep.equal([1]);
+    expect(c.put('x', 'one', { holders: ['n1'] })).to.equal('RESTAGE');
+    expect(c.put('x', 'one', { holders: ['n1', 'n9'] })).to.equal('RESTAGE');
+    expect(c.put('x', 'one', { stagedAgo_ms: staged_ms_max + 1 })).to.equal('RESTAGE');
+    expect(c.put('x', 'one', { stagedAgo_ms: -1 })).to.equal('RESTAGE');
+    expect(c.put('x', 'one', { holders: ['n3', 'n1'], stagedAgo_ms: staged_ms_max })).to.deep.equal([1]);
     // Who leaves does not count: its copy goes with it.
     c.map.leave('n1');
-    expect(c.put('x', 'one', { on: ['n1', 'n2'] })).to.equal('RESTAGE');
+    expect(c.put('x', 'one', { holders: ['n1', 'n2'] })).to.equal('RESTAGE');
     expect([1, 2, 3, 4, 5].map(fileMajority)).to.deep.equal([1, 2, 2, 3, 3]);
   });
 
   it("reports the nodes that hold a version, first from the put and then from the nodes' own reports", () => {
     const c = new FileGroup();
-    c.put('x', 'one', { on: ['n1', 'n2'] });
-    c.put('y', 'two', { on: ['n1', 'n2'] });
-    expect(c.holds('n3', 2, 1)).to.equal(true);
-    expect(c.holds('n2', 1, 1)).to.equal(true);
+    c.put('x', 'one', { holders: ['n1', 'n2'] });
+    c.put('y', 'two', { holders: ['n1', 'n2'] });
+    expect(c.reportHeldVersions('n3', 2, 1)).to.equal(true);
+    expect(c.reportHeldVersions('n2', 1, 1)).to.equal(true);
     expect([c.find('x', 'one'), c.find('y', 'two')]).to.deep.equal([
       'version 1 of 3 bytes on n1',
       'version 2 of 3 bytes on n1 n2 n3',
     ]);
-    expect([c.holds('n4', 1), c.holds('n3', 3)]).to.deep.equal([false, false]);
+    expect([c.reportHeldVersions('n4', 1), c.reportHeldVersions('n3', 3)]).to.deep.equal([false, false]);
     expect([...c.files.versionsAfter(1)].map(({ number }) => number)).to.deep.equal([2]);
   });
 
   it("reports a version as garbage once it exceeds the version limit or its file's retention period ends", () => {
-    const gone: number[] = [];
+    const discarded: number[] = [];
     const limits = { files: { ...FILE_LIMITS, versions_max: 2, removed_ms: HOUR } };
-    const { machine } = createCoordinationMachine(new Tables(), limits, undefined, ({ number }) => gone.push(number));
-    const c = new Replica(machine);
+    const { machine } = createCoordinationMachine(new Tables(), limits, undefined, ({ number }) =>
+      discarded.push(number),
+    );
+    const c = new TestReplica(machine);
     c.run(0, 0, 'session.open', ['cli', 10_000]);
     for (const lane of [1, 2, 3]) c.run(1, lane, 'file.put', ['x', hashOfText('x'), 1, null, null, 0, [], null]);
-    expect(gone).to.deep.equal([1]);
+    expect(discarded).to.deep.equal([1]);
     c.run(1, 4, 'file.remove', ['x', null]);
-    c.wait(HOUR - 1);
-    expect(gone).to.deep.equal([1]);
-    c.wait(1);
-    expect(gone).to.deep.equal([1, 3, 2]);
+    c.advance(HOUR - 1);
+    expect(discarded).to.deep.equal([1]);
+    c.advance(1);
+    expect(discarded).to.deep.equal([1, 3, 2]);
   });
 
   it('rejects absolute paths and paths that contain ".."', () => {
@@ -205,41 +209,41 @@ describe('file metadata', () => {
         fc.nat(60),
         (changes, restart) => {
           const plain = createCoordinationMachine(new Tables(), limits);
-          const stirred = createCoordinationMachine(new Tables(restless), limits);
+          const perturbed = createCoordinationMachine(new Tables(rebuildingTable), limits);
           let tables = new Tables();
           let restarted = createCoordinationMachine(tables, limits);
           let time = 0;
           const entries = changes.map(([[name, argument], ms], i) => {
             if (name === 'date') return [encodeTimestampEntry(1e12 + Number(argument), false), ms] as const;
-            const envelope = envelopeOf('c', 1, i + 1, name as 'file.put', argument as never, { confirmed: i });
+            const envelope = commandEnvelope('c', 1, i + 1, name as 'file.put', argument as never, { confirmed: i });
             return [encodeCommandEntry(envelope), ms] as const;
           });
-          const beginning = [
+          const setupEntries = [
             openEntry('cli', 10_000),
-            encodeBootstrapEntry('test#1', 4, 3, FIRST_MEMBERS.map(newcomer)),
+            encodeBootstrapEntry('test#1', 4, 3, INITIAL_MEMBERS.map(testMember)),
           ];
-          const all = [...beginning.map((entry) => [entry, 0] as const), ...entries];
+          const all = [...setupEntries.map((entry) => [entry, 0] as const), ...entries];
           for (const [i, [entry, ms]] of all.entries()) {
             if (i === restart) {
               const rows = rowsOf(tables);
               tables = new Tables();
               restarted = createCoordinationMachine(tables, limits);
-              feedRows(rows, tables);
+              loadRows(rows, tables);
               restarted.machine.onRestored(time);
             }
             time += ms;
             const at = { index: i + 1, term: 1, time };
             const applied = plain.machine.applyEntry(entry, at);
-            expect(stirred.machine.applyEntry(entry, at)).to.deep.equal(applied);
+            expect(perturbed.machine.applyEntry(entry, at)).to.deep.equal(applied);
             expect(restarted.machine.applyEntry(entry, at)).to.deep.equal(applied);
           }
-          const told = ({ machine, files }: typeof plain) => [
+          const summaryOf = ({ machine, files }: typeof plain) => [
             machine.fingerprint(),
             machine.deadline(),
             files.totalChunks,
             files.recentFiles(),
           ];
-          for (const one of [stirred, restarted]) expect(told(one)).to.deep.equal(told(plain));
+          for (const replica of [perturbed, restarted]) expect(summaryOf(replica)).to.deep.equal(summaryOf(plain));
         },
       ),
       { numRuns: 100 },

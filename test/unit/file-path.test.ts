@@ -7,7 +7,7 @@ describe('file path validation', () => {
   for (const path of ['a', 'docs/notes.txt', '...', 'a b/ü.txt', '東京/🗼', '.hidden', 'a'.repeat(1024)])
     it(`accepts ${path.slice(0, 20)}`, () => expect(findPathProblem(path)).to.equal(undefined));
 
-  const wrong: readonly (readonly [string, string])[] = [
+  const invalidPaths: readonly (readonly [string, string])[] = [
     ['', 'is empty'],
     ['/etc/passwd', 'begins with /'],
     ['docs/', 'ends with /'],
@@ -18,6 +18,6 @@ describe('file path validation', () => {
     ['\ud800', 'surrogate'],
     ['ü'.repeat(513), 'is 1026 bytes long'],
   ];
-  for (const [path, why] of wrong)
-    it(`rejects ${JSON.stringify(path.slice(0, 20))}`, () => expect(findPathProblem(path)).to.include(why));
+  for (const [path, reason] of invalidPaths)
+    it(`rejects ${JSON.stringify(path.slice(0, 20))}`, () => expect(findPathProblem(path)).to.include(reason));
 });

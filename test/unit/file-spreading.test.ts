@@ -12,19 +12,19 @@ describe('chunk replication', () => {
       quorumOf: () => ({ nodes: 0, zones: 1, isMetBy: () => true }),
       clusterTime: () => 0,
     };
-    const nobody = {} as never;
-    const told: (string | undefined)[] = [];
-    new ChunkReplicator(host, nobody, nobody, nobody, nobody).write('a', Buffer.alloc(1), (error) =>
-      told.push(error?.code),
+    const unused = {} as never;
+    const errorCodes: (string | undefined)[] = [];
+    new ChunkReplicator(host, unused, unused, unused, unused).write('a', Buffer.alloc(1), (error) =>
+      errorCodes.push(error?.code),
     );
-    expect(told).to.deep.equal(['TOO_FEW_COPIES']);
+    expect(errorCodes).to.deep.equal(['TOO_FEW_COPIES']);
   });
 
   it("trusts a peer's report of a chunk for only a fraction of the grace period, even if that period is short", () => {
     const keep_ms = 3000;
-    const copies = new ChunkHolders(keep_ms);
-    copies.add('a', 'n1', 0);
-    const since = (now: number) => copies.confirmedAt('a', 'n1', copies.validFrom(now));
+    const holders = new ChunkHolders(keep_ms);
+    holders.add('a', 'n1', 0);
+    const since = (now: number) => holders.confirmedAt('a', 'n1', holders.validFrom(now));
     expect([since(keep_ms * 0.1), since(keep_ms * 0.4)]).to.deep.equal([0, undefined]);
   });
 });

@@ -3,12 +3,12 @@ import { expect } from 'chai';
 import type { Callback, File, FileError, FileSystem } from '../../node/world/world.js';
 
 /** Turns a call with a callback into a promise. */
-export function call<T>(make: (done: Callback<T>) => void): Promise<T> {
-  return new Promise((resolve, reject) => make((error, value) => (error ? reject(error) : resolve(value))));
+export function toPromise<T>(start: (done: Callback<T>) => void): Promise<T> {
+  return new Promise((resolve, reject) => start((error, value) => (error ? reject(error) : resolve(value))));
 }
 
 /** The code of the error that a call ends with; 'none' when it goes well. */
-export async function codeOf(result: Promise<unknown>): Promise<string | undefined> {
+export async function errorCodeOf(result: Promise<unknown>): Promise<string | undefined> {
   try {
     await result;
     return 'none';
@@ -18,30 +18,31 @@ export async function codeOf(result: Promise<unknown>): Promise<string | undefin
 }
 
 /** Declares the suite. `make` gives fresh files and an empty folder to work in. */
-export function filesCompliance(name: string, make: () => { files: FileSystem; folder: string }): void {
+export function describeFilesCompliance(name: string, make: () => { files: FileSystem; directory: string }): void {
   describe(`file system conformance: ${name}`, () => {
     let files: FileSystem;
-    let folder: string;
-    const at = (path: string) => `${folder}/${path}`;
-    const open = (path: string, options = {}) => call<File>((done) => files.open(at(path), options, done));
+    let directory: string;
+    const pathOf = (path: string) => `${directory}/${path}`;
+    const open = (path: string, options = {}) => toPromise<File>((done) => files.open(pathOf(path), options, done));
     const create = async (path: string, text = '') => {
       const file = await open(path, { create: true });
       await write(file, 0, text);
       return file;
     };
     const write = (file: File, offset: number, text: string) =>
-      call<void>((done) => file.write(offset, Buffer.from(text), done));
-    const read = (file: File, offset = 0, length = 1000) => call<Buffer>((done) => file.read(offset, length, done));
+      toPromise<void>((done) => file.write(offset, Buffer.from(text), done));
+    const read = (file: File, offset = 0, length = 1000) =>
+      toPromise<Buffer>((done) => file.read(offset, length, done));
     const text = async (path: string) => {
       const file = await open(path);
       const bytes = await read(file);
-      await call<void>((done) => file.close(done));
+      await toPromise<void>((done) => file.close(done));
       return bytes.toString();
     };
-    const list = (path: string) => call<string[]>((done) => files.list(path, done));
+    const list = (path: string) => toPromise<string[]>((done) => files.list(path, done));
 
     beforeEach(() => {
-      ({ files, folder } = make());
+      ({ files, directory } = make());
     });
 
     it('reads back written data at the offsets where it was written', async () => {
@@ -49,13 +50,13 @@ export function filesCompliance(name: string, make: () => { files: FileSystem; f
       await write(file, 6, 'W');
       expect((await read(file)).toString()).to.equal('hello World');
       expect((await read(file, 6, 3)).toString()).to.equal('Wor');
-      await call<void>((done) => file.sync(done));
-      await call<void>((done) => file.close(done));
+      await toPromise<void>((done) => file.sync(done));
+      await toPromise<void>((done) => file.close(done));
       expect(await text('a')).to.equal('hello World');
     });
 
     it('reports the free disk space', async () => {
-      expect(await call<number>((done) => files.room(folder, done))).to.be.above(0);
+      expect(await toPromise<number>((done) => files.room(directory, done))).to.be.above(0);
     });
 
     it('returns a short read at the end of a file, and no bytes beyond it', async () => {
@@ -68,27 +69,27 @@ export function filesCompliance(name: string, make: () => { files: FileSystem; f
     it('reads zeros from a gap that was never written', async () => {
       const file = await create('a', 'x');
       await write(file, 5, 'y');
-      expect(await call<number>((done) => file.size(done))).to.equal(6);
+      expect(await toPromise<number>((done) => file.size(done))).to.equal(6);
       expect((await read(file)).toString()).to.equal('x\0\0\0\0y');
     });
 
     it('writes and reads a 5 MiB buffer completely', async () => {
       const data = Buffer.alloc(5 << 20, 'concord!');
       const file = await create('a');
-      await call<void>((done) => file.write(3, data, done));
+      await toPromise<void>((done) => file.write(3, data, done));
       expect((await read(file, 3, data.length)).equals(data)).to.equal(true);
     });
 
     it('supports writes, reads and syncs on a file that is opened as durable', async () => {
       const data = Buffer.alloc(5 << 20, 'concord!');
       const file = await open('a', { exclusive: true, durable: true });
-      await call<void>((done) => file.write(0, data, done));
+      await toPromise<void>((done) => file.write(0, data, done));
       await write(file, 1, 'O');
-      await call<void>((done) => file.sync(done));
+      await toPromise<void>((done) => file.sync(done));
       expect((await read(file, 0, 8)).toString()).to.equal('cOncord!');
-      expect(await call<number>((done) => file.size(done))).to.equal(data.length);
-      await call<void>((done) => file.close(done));
-      expect(await codeOf(write(file, 0, 'x'))).to.equal('EBADF');
+      expect(await toPromise<number>((done) => file.size(done))).to.equal(data.length);
+      await toPromise<void>((done) => file.close(done));
+      expect(await errorCodeOf(write(file, 0, 'x'))).to.equal('EBADF');
       expect((await read(await open('a', { durable: true }), 0, 3)).toString()).to.equal('cOn');
     });
 
@@ -105,83 +106,87 @@ export function filesCompliance(name: string, make: () => { files: FileSystem; f
     });
 
     it('fails with ENOENT for a missing file without `create`, and with EEXIST for an existing file with `exclusive`', async () => {
-      expect(await codeOf(open('a'))).to.equal('ENOENT');
+      expect(await errorCodeOf(open('a'))).to.equal('ENOENT');
       await create('a', 'x');
-      expect(await codeOf(open('a', { exclusive: true }))).to.equal('EEXIST');
-      expect(await codeOf(open('b', { exclusive: true }))).to.equal('none');
-      expect(await codeOf(open('missing/b', { create: true }))).to.equal('ENOENT');
+      expect(await errorCodeOf(open('a', { exclusive: true }))).to.equal('EEXIST');
+      expect(await errorCodeOf(open('b', { exclusive: true }))).to.equal('none');
+      expect(await errorCodeOf(open('missing/b', { create: true }))).to.equal('ENOENT');
     });
 
     it('creates a new file with size 0', async () => {
       const file = await open('a', { create: true, exclusive: true });
-      expect(await call<number>((done) => file.size(done))).to.equal(0);
+      expect(await toPromise<number>((done) => file.size(done))).to.equal(0);
     });
 
     it('lists the files and subdirectories of a directory in sorted order', async () => {
       for (const name of ['b', 'c', 'a']) await create(name);
-      await call<void>((done) => files.makeFolder(at('B/deep'), done));
-      expect(await list(folder)).to.deep.equal(['B', 'a', 'b', 'c']);
-      expect(await list(at('B'))).to.deep.equal(['deep']);
-      expect(await codeOf(list(at('missing')))).to.equal('ENOENT');
+      await toPromise<void>((done) => files.makeFolder(pathOf('B/deep'), done));
+      expect(await list(directory)).to.deep.equal(['B', 'a', 'b', 'c']);
+      expect(await list(pathOf('B'))).to.deep.equal(['deep']);
+      expect(await errorCodeOf(list(pathOf('missing')))).to.equal('ENOENT');
     });
 
     it('succeeds when creating a directory that already exists', async () => {
-      await call<void>((done) => files.makeFolder(at('x/y'), done));
-      await call<void>((done) => files.makeFolder(at('x/y'), done));
-      expect(await list(at('x'))).to.deep.equal(['y']);
+      await toPromise<void>((done) => files.makeFolder(pathOf('x/y'), done));
+      await toPromise<void>((done) => files.makeFolder(pathOf('x/y'), done));
+      expect(await list(pathOf('x'))).to.deep.equal(['y']);
     });
 
     it('replaces a file by rename, while open handles still read the old contents', async () => {
       const old = await create('a', 'old');
       await create('b', 'new');
-      await call<void>((done) => files.rename(at('b'), at('a'), done));
-      expect(await list(folder)).to.deep.equal(['a']);
+      await toPromise<void>((done) => files.rename(pathOf('b'), pathOf('a'), done));
+      expect(await list(directory)).to.deep.equal(['a']);
       expect(await text('a')).to.equal('new');
       expect((await read(old)).toString()).to.equal('old');
-      expect(await codeOf(call<void>((done) => files.rename(at('b'), at('c'), done)))).to.equal('ENOENT');
+      expect(await errorCodeOf(toPromise<void>((done) => files.rename(pathOf('b'), pathOf('c'), done)))).to.equal(
+        'ENOENT',
+      );
     });
 
     it('renames a directory with all its contents', async () => {
-      await call<void>((done) => files.makeFolder(at('x/y'), done));
+      await toPromise<void>((done) => files.makeFolder(pathOf('x/y'), done));
       await create('x/y/a', 'deep');
-      await call<void>((done) => files.syncFolder(at('x'), done));
-      await call<void>((done) => files.rename(at('x'), at('z'), done));
-      await call<void>((done) => files.syncFolder(folder, done));
-      expect(await list(folder)).to.deep.equal(['z']);
-      expect(await codeOf(list(at('x')))).to.equal('ENOENT');
+      await toPromise<void>((done) => files.syncFolder(pathOf('x'), done));
+      await toPromise<void>((done) => files.rename(pathOf('x'), pathOf('z'), done));
+      await toPromise<void>((done) => files.syncFolder(directory, done));
+      expect(await list(directory)).to.deep.equal(['z']);
+      expect(await errorCodeOf(list(pathOf('x')))).to.equal('ENOENT');
       expect(await text('z/y/a')).to.equal('deep');
-      await call<void>((done) => files.makeFolder(at('x'), done));
-      expect([await list(at('x')), await list(at('z'))]).to.deep.equal([[], ['y']]);
+      await toPromise<void>((done) => files.makeFolder(pathOf('x'), done));
+      expect([await list(pathOf('x')), await list(pathOf('z'))]).to.deep.equal([[], ['y']]);
     });
 
     it('removes a file, while open handles can still read it', async () => {
       const file = await create('a', 'still');
-      await call<void>((done) => files.remove(at('a'), done));
-      expect(await list(folder)).to.deep.equal([]);
+      await toPromise<void>((done) => files.remove(pathOf('a'), done));
+      expect(await list(directory)).to.deep.equal([]);
       expect((await read(file)).toString()).to.equal('still');
-      expect(await codeOf(call<void>((done) => files.remove(at('a'), done)))).to.equal('ENOENT');
+      expect(await errorCodeOf(toPromise<void>((done) => files.remove(pathOf('a'), done)))).to.equal('ENOENT');
     });
 
     it('syncs a directory, and fails with ENOENT if it does not exist', async () => {
-      await call<void>((done) => files.syncFolder(folder, done));
-      expect(await codeOf(call<void>((done) => files.syncFolder(at('missing'), done)))).to.equal('ENOENT');
+      await toPromise<void>((done) => files.syncFolder(directory, done));
+      expect(await errorCodeOf(toPromise<void>((done) => files.syncFolder(pathOf('missing'), done)))).to.equal(
+        'ENOENT',
+      );
     });
 
     it('fails with EBADF when reading a closed file', async () => {
       const file = await create('a', 'x');
-      await call<void>((done) => file.close(done));
-      expect(await codeOf(read(file))).to.equal('EBADF');
+      await toPromise<void>((done) => file.close(done));
+      expect(await errorCodeOf(read(file))).to.equal('EBADF');
     });
 
     it('never invokes a callback synchronously', async () => {
       let inside = true;
-      const later = <T>(make: (done: Callback<T>) => void): Promise<boolean> =>
-        new Promise((resolve) => make(() => resolve(!inside)));
+      const isAsynchronous = <T>(start: (done: Callback<T>) => void): Promise<boolean> =>
+        new Promise((resolve) => start(() => resolve(!inside)));
       const calls = [
-        later<string[]>((done) => files.list(folder, done)),
-        later<string[]>((done) => files.list(at('missing'), done)),
-        later<File>((done) => files.open(at('missing'), {}, done)),
-        later<void>((done) => files.makeFolder(at('x'), done)),
+        isAsynchronous<string[]>((done) => files.list(directory, done)),
+        isAsynchronous<string[]>((done) => files.list(pathOf('missing'), done)),
+        isAsynchronous<File>((done) => files.open(pathOf('missing'), {}, done)),
+        isAsynchronous<void>((done) => files.makeFolder(pathOf('x'), done)),
       ];
       inside = false;
       expect(await Promise.all(calls)).to.deep.equal([true, true, true, true]);

@@ -8,41 +8,41 @@ import type { Callback, File, FileSystem } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { type CrashOutcome, SECTOR_BYTES } from '../simulation/inode.js';
-import { call, codeOf, filesCompliance } from './files-compliance.js';
-import { seeded, VirtualTime } from './virtual-time.js';
+import { describeFilesCompliance, errorCodeOf, toPromise } from './files-compliance.js';
+import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
-const folders: string[] = [];
+const directories: string[] = [];
 after(() => {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true });
+  for (const folder of directories) rmSync(folder, { recursive: true, force: true });
 });
 
-filesCompliance('real', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
-  folders.push(folder);
-  return { files: realFileSystem, folder };
+describeFilesCompliance('real', () => {
+  const directory = mkdtempSync(join(tmpdir(), 'concord-files-'));
+  directories.push(directory);
+  return { files: realFileSystem, directory };
 });
 
-filesCompliance('simulated', () => ({
+describeFilesCompliance('simulated', () => ({
   files: new SimulatedDisk(createRealEnvironment().scheduler).mount(),
-  folder: '',
+  directory: '',
 }));
 
 describe('real file opened as durable', () => {
   it('is opened with O_DSYNC on Linux, unlike a plain file', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
-    folders.push(folder);
-    const syncs = async (name: string, durable: boolean) => {
+    directories.push(folder);
+    const openFlagsFor = async (name: string, durable: boolean) => {
       const path = join(folder, name);
-      const file = await call<File>((done) => realFileSystem.open(path, { create: true, durable }, done));
-      const found = opensOf(path);
-      await call<void>((done) => file.close(done));
-      return found;
+      const file = await toPromise<File>((done) => realFileSystem.open(path, { create: true, durable }, done));
+      const flagLists = openFlagsOf(path);
+      await toPromise<void>((done) => file.close(done));
+      return flagLists;
     };
     // As fcntl.h of Linux has it. Elsewhere a write is followed by a call to sync, which shows nowhere.
     const O_DSYNC = 0o10000;
     const expected = process.platform === 'linux' ? [[0], [O_DSYNC]] : [[], []];
-    const found = [await syncs('plain', false), await syncs('durable', true)];
-    expect(found.map((flags) => flags.map((flag) => flag & O_DSYNC))).to.deep.equal(expected);
+    const flagLists = [await openFlagsFor('plain', false), await openFlagsFor('durable', true)];
+    expect(flagLists.map((flags) => flags.map((flag) => flag & O_DSYNC))).to.deep.equal(expected);
   });
 });
 
@@ -54,28 +54,28 @@ describe('real file system without free file descriptors', () => {
 
   it('retries opening an existing file after EMFILE, but reports the error when creating a file', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
-    folders.push(folder);
+    directories.push(folder);
     const path = join(folder, 'file');
     writeFileSync(path, 'there');
-    let refusals = 0;
+    let attempts = 0;
     Object.assign(fs, {
       open: (...args: Parameters<typeof open>) => {
-        if (refusals++ % 2 === 1) return open(...args);
+        if (attempts++ % 2 === 1) return open(...args);
         const done = args.at(-1) as unknown as (error: Error) => void;
         return setImmediate(done, Object.assign(new Error('too many open files'), { code: 'EMFILE' }));
       },
     });
-    const file = await call<File>((done) => realFileSystem.open(path, {}, done));
-    expect(String(await call<Buffer>((done) => file.read(0, 10, done)))).to.equal('there');
-    await call<void>((done) => file.close(done));
-    await call<void>((done) => realFileSystem.syncFolder(folder, done));
-    const made = call<File>((done) => realFileSystem.open(join(folder, 'new'), { exclusive: true }, done));
-    expect(await codeOf(made)).to.equal('EMFILE');
+    const file = await toPromise<File>((done) => realFileSystem.open(path, {}, done));
+    expect(String(await toPromise<Buffer>((done) => file.read(0, 10, done)))).to.equal('there');
+    await toPromise<void>((done) => file.close(done));
+    await toPromise<void>((done) => realFileSystem.syncFolder(folder, done));
+    const creating = toPromise<File>((done) => realFileSystem.open(join(folder, 'new'), { exclusive: true }, done));
+    expect(await errorCodeOf(creating)).to.equal('EMFILE');
   });
 });
 
 /** The flags of every descriptor of this process that is open on `path`; none on systems that do not tell. */
-function opensOf(path: string): number[] {
+function openFlagsOf(path: string): number[] {
   if (process.platform !== 'linux') return [];
   const flags: number[] = [];
   for (const fd of readdirSync('/proc/self/fd')) {
@@ -96,9 +96,9 @@ describe('simulated disk', () => {
   let files: FileSystem;
 
   /** Makes a call and lets it end; returns its value or the code of its error. */
-  function now<T>(make: (done: Callback<T>) => void): T | string | undefined {
+  function now<T>(start: (done: Callback<T>) => void): T | string | undefined {
     let outcome: T | string | undefined = 'no response';
-    make((error, value) => {
+    start((error, value) => {
       outcome = error ? error.code : value;
     });
     time.pass(0);
@@ -117,7 +117,7 @@ describe('simulated disk', () => {
 
   /** The power goes, and comes back. */
   function crash(fate?: CrashOutcome, seed = 1): void {
-    disk.crash(fate === undefined ? { random: seeded(seed) } : { random: seeded(seed), fate });
+    disk.crash(fate === undefined ? { random: xorshiftRandom(seed) } : { random: xorshiftRandom(seed), fate });
     files = disk.mount();
   }
 
@@ -179,8 +179,8 @@ describe('simulated disk', () => {
       files = disk.mount();
       for (const name of ['/a', '/b', '/c']) write(open(name), 0, Buffer.alloc(5000, name));
       crash(undefined, 7);
-      const left = names('/') as string[];
-      return left.map((name) => [name, disk.contents(`/${name}`).toString('hex')]);
+      const remaining = names('/') as string[];
+      return remaining.map((name) => [name, disk.contents(`/${name}`).toString('hex')]);
     };
     expect(run()).to.deep.equal(run());
   });
@@ -321,9 +321,9 @@ describe('simulated disk', () => {
     file.write(0, Buffer.from('old'), () => {});
     disk.kill();
     files = disk.mount();
-    const again = open('/a');
-    write(again, 0, 'new');
-    expect(sync(again)).to.equal(undefined);
+    const reopened = open('/a');
+    write(reopened, 0, 'new');
+    expect(sync(reopened)).to.equal(undefined);
     crash('kept');
     expect(disk.contents('/a').toString()).to.equal('new');
   });

@@ -8,23 +8,23 @@ import { ROWS_VERSION } from '../../node/services/part.js';
 import { numberRow } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
 import { decodeCheckpointMetadata, encodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
-import { answer, envelopeOf, valueBytes } from './replica.js';
+import { commandEnvelope, encodedValue, responseOf } from './replica.js';
 
 const { oldest, newest } = ROWS_VERSION;
 
 describe('row format version', () => {
-  const headOf = (rows: number) => {
+  const metadataOf = (rows: number) => {
     const configuration = { voters: ['n1'], outgoing: [], learners: [] };
     return { space: 1, index: 9, term: 2, time: 0, configuration, rows };
   };
 
   it('reads checkpoint metadata of every supported version', () => {
     for (let rows = oldest; rows <= newest; rows++)
-      expect(decodeCheckpointMetadata(encodeCheckpointMetadata(headOf(rows)))).to.deep.equal(headOf(rows));
+      expect(decodeCheckpointMetadata(encodeCheckpointMetadata(metadataOf(rows)))).to.deep.equal(metadataOf(rows));
   });
 
   it('rejects a newer version, and names the release to run instead', () => {
-    expect(() => decodeCheckpointMetadata(encodeCheckpointMetadata(headOf(newest + 1)))).to.throw(
+    expect(() => decodeCheckpointMetadata(encodeCheckpointMetadata(metadataOf(newest + 1)))).to.throw(
       `the checkpoint has rows of version ${newest + 1}, but this release reads versions ${oldest} to ${newest}. Run the version of Concord that wrote it, or a newer one`,
     );
   });
@@ -45,7 +45,7 @@ describe('log entry format version', () => {
 
   it('is the oldest version that supports all entries of an entry batch', () => {
     const versionOf = (...versions: number[]) => {
-      const run = encodeEntryBatch(
+      const batch = encodeEntryBatch(
         's0',
         1,
         1,
@@ -53,7 +53,7 @@ describe('log entry format version', () => {
         versions.map((version) => ({ kind: 16, payload, version })),
       );
       let found = 0;
-      forEachEntry(run.bytes ?? Buffer.alloc(0), 1, 1, (_, __, ___, version) => {
+      forEachEntry(batch.bytes ?? Buffer.alloc(0), 1, 1, (_, __, ___, version) => {
         found = version;
       });
       return found;
@@ -81,9 +81,9 @@ describe('log entry format version', () => {
   });
 
   it('rejects an operation with UNKNOWN_COMMAND on every replica if its entry has an older version than the operation', () => {
-    const entry = encodeFirstCommandEntry(0, envelopeOf('s0', 1, 1, 'queue.enqueue', [valueBytes('x')]));
+    const entry = encodeFirstCommandEntry(0, commandEnvelope('s0', 1, 1, 'queue.enqueue', [encodedValue('x')]));
     const outcomeAt = (version: number) =>
-      answer(createShardMachine('s0').applyEntry(entry, { index: 1, term: 1, time: 0, version }).outcome);
+      responseOf(createShardMachine('s0').applyEntry(entry, { index: 1, term: 1, time: 0, version }).outcome);
     expect(outcomeAt(0)).to.equal('UNKNOWN_COMMAND');
     expect(outcomeAt(1)).to.equal(1);
   });

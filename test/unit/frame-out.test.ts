@@ -31,7 +31,7 @@ class FakeTerminal extends EventEmitter implements TerminalOutput {
   }
 }
 
-function started(columns?: number, rows?: number) {
+function createFixture(columns?: number, rows?: number) {
   const terminal = new FakeTerminal(columns, rows);
   const clock = new FakeClock();
   const out = new FrameWriter(terminal, clock);
@@ -44,7 +44,7 @@ function started(columns?: number, rows?: number) {
 }
 
 /** What a real terminal shows after these bytes. */
-async function shown(bytes: string, columns: number, rows: number): Promise<string[]> {
+async function renderScreen(bytes: string, columns: number, rows: number): Promise<string[]> {
   const terminal = new xterm.Terminal({ cols: columns, rows, allowProposedApi: true });
   await new Promise<void>((done) => terminal.write(bytes, done));
   const { active } = terminal.buffer;
@@ -53,7 +53,7 @@ async function shown(bytes: string, columns: number, rows: number): Promise<stri
 
 describe('terminal frame painting', () => {
   it('paints the first frame on a cleared screen, and afterwards only the changed rows', () => {
-    const { paint } = started();
+    const { paint } = createFixture();
     expect(paint('one\ntwo\nthree')).to.include('\u001b[2J').and.include('one').and.include('three');
     const second = paint('one\nTWO\nthree');
     expect(second).to.include('\u001b[2;1H').and.include('TWO');
@@ -63,14 +63,14 @@ describe('terminal frame painting', () => {
   });
 
   it('writes nothing for a frame that is already displayed', () => {
-    const { paint, terminal } = started();
+    const { paint, terminal } = createFixture();
     paint('same');
     paint('same');
     expect(terminal.writes).to.have.lengthOf(1);
   });
 
   it('paints at most 30 times per second, and ends with the newest frame', () => {
-    const { out, clock, terminal } = started();
+    const { out, clock, terminal } = createFixture();
     for (let nth = 0; nth < 1000; nth++) {
       out.write(`frame ${nth}`);
       clock.advance(1);
@@ -81,7 +81,7 @@ describe('terminal frame painting', () => {
   });
 
   it('paints immediately after an idle period', () => {
-    const { out, clock, terminal, paint } = started();
+    const { out, clock, terminal, paint } = createFixture();
     paint('a');
     clock.advance(500);
     out.write('ab');
@@ -90,13 +90,13 @@ describe('terminal frame painting', () => {
   });
 
   it('wraps each paint in a synchronized update, with the cursor hidden', () => {
-    const { paint } = started();
+    const { paint } = createFixture();
     expect(paint('x').startsWith('\u001b[?2026h\u001b[?25l')).to.equal(true);
     expect(paint('y').endsWith('\u001b[?2026l')).to.equal(true);
   });
 
   it('moves the cursor even if the frame has not changed', () => {
-    const { out, clock, terminal, paint } = started();
+    const { out, clock, terminal, paint } = createFixture();
     out.setCursor({ row: 2, column: 5 });
     expect(paint('x')).to.include('\u001b[3;6H').and.include('\u001b[?25h');
     out.setCursor({ row: 2, column: 6 });
@@ -108,26 +108,26 @@ describe('terminal frame painting', () => {
   });
 
   it('repaints the whole screen after a resize', () => {
-    const { out, terminal, clock, paint } = started();
+    const { out, terminal, clock, paint } = createFixture();
     paint('one\ntwo');
-    let told = 0;
+    let resizeEvents = 0;
     out.on('resize', () => {
-      told += 1;
+      resizeEvents += 1;
     });
     terminal.resize(30, 8);
     clock.advance(100);
-    expect(told).to.equal(1);
+    expect(resizeEvents).to.equal(1);
     expect([out.columns, out.rows]).to.deep.equal([30, 8]);
     expect(terminal.writes).to.have.lengthOf(2);
     expect(terminal.writes[1]).to.include('\u001b[2J').and.include('one').and.include('two');
   });
 
   it('never writes below the last row', () => {
-    expect(started(20, 3).paint('1\n2\n3\n4\n5')).not.to.include('4');
+    expect(createFixture(20, 3).paint('1\n2\n3\n4\n5')).not.to.include('4');
   });
 
   it('waits for a slow terminal to drain, then paints only the newest frame', () => {
-    const { terminal, clock, out, paint } = started();
+    const { terminal, clock, out, paint } = createFixture();
     terminal.full = true;
     paint('one');
     out.write('two');
@@ -143,7 +143,7 @@ describe('terminal frame painting', () => {
   });
 
   it('defaults to 80x24 if the terminal size is unknown, and writes nothing after close', () => {
-    const { out, terminal, clock } = started(0, 0);
+    const { out, terminal, clock } = createFixture(0, 0);
     expect([out.columns, out.rows]).to.deep.equal([80, 24]);
     out.close();
     out.write('x');
@@ -158,13 +158,13 @@ describe('terminal frame painting', () => {
     const frame = fc.array(row, { maxLength: 6 });
     await fc.assert(
       fc.asyncProperty(fc.array(frame, { minLength: 1, maxLength: 6 }), async (frames) => {
-        const { terminal, paint } = started(20, 5);
+        const { terminal, paint } = createFixture(20, 5);
         for (const rows of frames) paint(rows.join('\n'));
         const last = frames.at(-1) ?? [];
-        const wanted = Array.from({ length: 5 }, (_, nth) =>
+        const expected = Array.from({ length: 5 }, (_, nth) =>
           (last[nth] ?? '').replaceAll('\u001b[31m', '').replaceAll('\u001b[0m', '').trimEnd(),
         );
-        expect(await shown(terminal.writes.join(''), 20, 5)).to.deep.equal(wanted);
+        expect(await renderScreen(terminal.writes.join(''), 20, 5)).to.deep.equal(expected);
       }),
       { numRuns: 60 },
     );

@@ -5,15 +5,15 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
 
-const head = (length: number): Buffer => {
+const header = (length: number): Buffer => {
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32BE(length);
   return bytes;
 };
-const frame = (body: Buffer): Buffer => Buffer.concat([head(body.length), body]);
+const frame = (body: Buffer): Buffer => Buffer.concat([header(body.length), body]);
 
 /** Pushes the chunks and gathers what comes out. */
-function take(chunks: readonly Buffer[], limit = 1000): { bodies: Buffer[]; fault: ConcordError | null } {
+function decodeChunks(chunks: readonly Buffer[], limit = 1000): { bodies: Buffer[]; fault: ConcordError | null } {
   const decoder = new FrameDecoder(limit);
   const bodies: Buffer[] = [];
   let fault: ConcordError | null = null;
@@ -22,7 +22,7 @@ function take(chunks: readonly Buffer[], limit = 1000): { bodies: Buffer[]; faul
 }
 
 /** `bytes` cut into chunks of the given lengths, over and over. */
-function cut(bytes: Buffer, lengths: readonly number[]): Buffer[] {
+function splitIntoChunks(bytes: Buffer, lengths: readonly number[]): Buffer[] {
   const chunks: Buffer[] = [];
   for (let at = 0, i = 0; at < bytes.length; i++) {
     const length = lengths[i % lengths.length] ?? 1;
@@ -38,73 +38,73 @@ describe('frame decoder', () => {
   it('decodes the same bodies however the stream is split into chunks', () => {
     const lengths = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1 });
     fc.assert(
-      fc.property(bodies, lengths, (sent, cuts) => {
-        const got = take(cut(Buffer.concat(sent.map(frame)), cuts));
-        expect(got.fault).to.equal(null);
-        expect(got.bodies).to.deep.equal(sent);
+      fc.property(bodies, lengths, (sent, chunkLengths) => {
+        const decoded = decodeChunks(splitIntoChunks(Buffer.concat(sent.map(frame)), chunkLengths));
+        expect(decoded.fault).to.equal(null);
+        expect(decoded.bodies).to.deep.equal(sent);
       }),
     );
   });
 
   it('decodes the same bodies if the stream arrives one byte at a time', () => {
     const sent = [Buffer.from('a'), Buffer.alloc(999, 7), Buffer.from('end')];
-    expect(take(cut(Buffer.concat(sent.map(frame)), [1])).bodies).to.deep.equal(sent);
+    expect(decodeChunks(splitIntoChunks(Buffer.concat(sent.map(frame)), [1])).bodies).to.deep.equal(sent);
   });
 
   it('emits no body before its last byte has arrived', () => {
     const bytes = frame(Buffer.from('body'));
     for (let length = 0; length < bytes.length; length++)
-      expect(take([bytes.subarray(0, length)]).bodies, `${length} bytes`).to.deep.equal([]);
-    expect(take([bytes]).bodies).to.have.length(1);
+      expect(decodeChunks([bytes.subarray(0, length)]).bodies, `${length} bytes`).to.deep.equal([]);
+    expect(decodeChunks([bytes]).bodies).to.have.length(1);
   });
 
   it('accepts a body at the size limit, and rejects a larger frame from its header alone', () => {
-    expect(take([frame(Buffer.alloc(1000))]).bodies).to.have.length(1);
-    const over = take([head(1001)]);
-    expect(over.fault?.code).to.equal('FRAME_TOO_BIG');
-    expect(over.bodies).to.deep.equal([]);
+    expect(decodeChunks([frame(Buffer.alloc(1000))]).bodies).to.have.length(1);
+    const oversized = decodeChunks([header(1001)]);
+    expect(oversized.fault?.code).to.equal('FRAME_TOO_BIG');
+    expect(oversized.bodies).to.deep.equal([]);
   });
 
   it('rejects an oversized frame whose header arrives one byte at a time', () => {
-    expect(take(cut(head(0xffff_ffff), [1])).fault?.code).to.equal('FRAME_TOO_BIG');
+    expect(decodeChunks(splitIntoChunks(header(0xffff_ffff), [1])).fault?.code).to.equal('FRAME_TOO_BIG');
   });
 
   it('rejects a frame of length 0', () => {
-    expect(take([head(0)]).fault?.code).to.equal('BAD_FRAME');
+    expect(decodeChunks([header(0)]).fault?.code).to.equal('BAD_FRAME');
   });
 
   it('emits the bodies before an error, none after it, and returns the same error for later input', () => {
     const decoder = new FrameDecoder(10);
-    const got: Buffer[] = [];
-    const bytes = Buffer.concat([frame(Buffer.from('good')), head(11), frame(Buffer.from('late'))]);
-    const fault = decoder.push(bytes, (body) => got.push(body));
+    const decoded: Buffer[] = [];
+    const bytes = Buffer.concat([frame(Buffer.from('good')), header(11), frame(Buffer.from('late'))]);
+    const fault = decoder.push(bytes, (body) => decoded.push(body));
     expect(fault?.code).to.equal('FRAME_TOO_BIG');
-    expect(decoder.push(frame(Buffer.from('later')), (body) => got.push(body))).to.equal(fault);
-    expect(got.map(String)).to.deep.equal(['good']);
+    expect(decoder.push(frame(Buffer.from('later')), (body) => decoded.push(body))).to.equal(fault);
+    expect(decoded.map(String)).to.deep.equal(['good']);
   });
 
   it('applies a limit that the body handler raises to the next frame of the same chunk', () => {
     const decoder = new FrameDecoder(5);
-    const got: number[] = [];
+    const decoded: number[] = [];
     const fault = decoder.push(Buffer.concat([frame(Buffer.alloc(5)), frame(Buffer.alloc(50))]), (body) => {
       decoder.limit = 50;
-      got.push(body.length);
+      decoded.push(body.length);
     });
     expect(fault).to.equal(null);
-    expect(got).to.deep.equal([5, 50]);
+    expect(decoded).to.deep.equal([5, 50]);
   });
 
   it('emits bodies that stay intact when the input buffer is reused', () => {
     fc.assert(
       fc.property(bodies, fc.integer({ min: 1, max: 40 }), (sent, length) => {
         const decoder = new FrameDecoder(1000);
-        const got: Buffer[] = [];
-        for (const chunk of cut(Buffer.concat(sent.map(frame)), [length])) {
-          decoder.push(chunk, (body) => got.push(body));
+        const decoded: Buffer[] = [];
+        for (const chunk of splitIntoChunks(Buffer.concat(sent.map(frame)), [length])) {
+          decoder.push(chunk, (body) => decoded.push(body));
           // Sockets read the next one into the same memory.
           chunk.fill(0);
         }
-        expect(got).to.deep.equal(sent);
+        expect(decoded).to.deep.equal(sent);
       }),
     );
   });
@@ -128,9 +128,9 @@ describe('frame decoder', () => {
     const before = process.memoryUsage().arrayBuffers;
     const decoders = Array.from({ length: 64 }, () => new FrameDecoder(LIMITS.frame_bytes_max));
     for (const decoder of decoders)
-      decoder.push(Buffer.concat([head(LIMITS.frame_bytes_max), Buffer.from('x')]), () => {});
-    const each = (process.memoryUsage().arrayBuffers - before) / decoders.length;
-    expect(each).to.be.below(LIMITS.frame_bytes_max / 8);
+      decoder.push(Buffer.concat([header(LIMITS.frame_bytes_max), Buffer.from('x')]), () => {});
+    const bytesPerDecoder = (process.memoryUsage().arrayBuffers - before) / decoders.length;
+    expect(bytesPerDecoder).to.be.below(LIMITS.frame_bytes_max / 8);
   });
 
   it('copies a large body that arrives in tiny chunks at most three times', () => {
@@ -144,7 +144,7 @@ describe('frame decoder', () => {
       return bytes;
     };
     try {
-      for (const chunk of cut(frame(body), [64])) decoder.push(chunk, () => {});
+      for (const chunk of splitIntoChunks(frame(body), [64])) decoder.push(chunk, () => {});
     } finally {
       Buffer.prototype.copy = copy;
     }
@@ -198,7 +198,7 @@ describe('frame writer', () => {
   });
 
   it('pools at most 8 large buffers, and no very large buffer', () => {
-    const kept = (bytes: number) => {
+    const pooledCount = (bytes: number) => {
       const writers = Array.from({ length: 20 }, () => new FrameWriter());
       const flush = (writer: FrameWriter) => {
         writer.add(Buffer.alloc(bytes));
@@ -208,7 +208,7 @@ describe('frame writer', () => {
       for (const writer of writers) writer.reuse();
       return writers.map(() => flush(new FrameWriter())).filter((memory) => first.includes(memory)).length;
     };
-    expect([kept(20_000), kept(100_000)]).to.deep.equal([8, 0]);
+    expect([pooledCount(20_000), pooledCount(100_000)]).to.deep.equal([8, 0]);
   });
 
   it('concatenates several length-prefixed frames into one buffer', () => {

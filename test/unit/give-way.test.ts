@@ -6,7 +6,7 @@ describe("priority of the state store's writer thread", () => {
   if (process.platform !== 'linux') return;
 
   /** A system as it is for others than root. Gives the priority that the thread has at the end. */
-  function priority(niceness: number, allowed = true): number {
+  function finalNiceness(niceness: number, allowed = true): number {
     lowerThreadPriority({
       getPriority: () => niceness,
       setPriority: (wanted: number) => {
@@ -18,11 +18,11 @@ describe("priority of the state store's writer thread", () => {
   }
 
   it('lowers its priority to niceness 10', () => {
-    expect(priority(0)).to.equal(10);
+    expect(finalNiceness(0)).to.equal(10);
   });
 
   it('keeps a niceness of 19, and continues unchanged if it may not set its priority', () => {
-    expect(priority(19)).to.equal(19);
-    expect(priority(0, false)).to.equal(0);
+    expect(finalNiceness(19)).to.equal(19);
+    expect(finalNiceness(0, false)).to.equal(0);
   });
 });

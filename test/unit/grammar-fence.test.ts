@@ -5,15 +5,16 @@ import { joinShellArguments, parseCommand } from '../../tui/grammar/index.js';
 import { listCommands } from '../../tui/grammar/words.js';
 import { executeLine } from '../../tui/session/execute.js';
 import { toExecLines } from '../../tui/shell/program.js';
-import { play, queueCluster } from './batch-world.js';
+import { createQueueCluster, runBatchText } from './batch-world.js';
 import { failureOf } from './failure.js';
-import { type Asked, contextOf, type FakeCluster } from './terminal-fakes.js';
+import { createContext, type FakeCluster, type RecordedRequest } from './terminal-fakes.js';
 
-const fences = ({ asked }: FakeCluster) => asked.map(({ name, options }: Asked) => [name, options?.fence]);
+const fencesSentTo = ({ requests }: FakeCluster) =>
+  requests.map(({ name, options }: RecordedRequest) => [name, options?.fence]);
 
 /** Runs a line and returns its reply. */
 const reply = (cluster: FakeCluster, line: string) =>
-  executeLine(line, contextOf(cluster), new AbortController().signal);
+  executeLine(line, createContext(cluster), new AbortController().signal);
 
 describe('--fence flag', () => {
   it('parses "lock:token" in every flag syntax', () => {
@@ -32,16 +33,16 @@ describe('--fence flag', () => {
   });
 
   it('is accepted by every command that a Raft group serves, and rejected with an explanation by all others', () => {
-    let taken = 0;
-    for (const [name, word] of listCommands()) {
+    let acceptedCount = 0;
+    for (const [name, command] of listCommands()) {
       // The command behind it takes one, or does not.
-      if (isPrefixCommand(word)) continue;
+      if (isPrefixCommand(command)) continue;
       // A node is named at the very end.
-      for (const example of word.examples.map((one) => one.replace(/ @n\d$/, ''))) {
+      for (const example of command.examples.map((item) => item.replace(/ @n\d$/, ''))) {
         const line = `${example} --fence build:118`;
-        if (word.supportsFence === true) {
+        if (command.supportsFence === true) {
           expect(parseCommand(line).flags, line).to.deep.include({ fence: { lock: 'build', token: 118 } });
-          taken++;
+          acceptedCount++;
         } else {
           const { code, message, details } = failureOf(() => parseCommand(line));
           expect([name, code, details['position']]).to.deep.equal([name, 'USAGE', example.length + 1]);
@@ -49,18 +50,18 @@ describe('--fence flag', () => {
         }
       }
     }
-    expect(taken).to.be.above(5);
+    expect(acceptedCount).to.be.above(5);
     for (const name of ['status', 'nodes', 'log', 'metrics', 'transfer', 'kill', 'partition', 'use', 'help'])
-      expect(listCommands().find(([one]) => one === name)?.[1].supportsFence, name).to.equal(undefined);
+      expect(listCommands().find(([item]) => item === name)?.[1].supportsFence, name).to.equal(undefined);
   });
 
   it('is sent with the requests of queue commands only if it is given', async () => {
-    const cluster = queueCluster();
+    const cluster = createQueueCluster();
     for (const line of ['enqueue 5', 'size', 'dequeue']) {
       expect(await reply(cluster, `${line} --fence build:118 --timeout 1s`)).to.include({ ok: true });
       expect(await reply(cluster, line)).to.include({ ok: true });
     }
-    expect(fences(cluster)).to.deep.equal([
+    expect(fencesSentTo(cluster)).to.deep.equal([
       ['queue.enqueue', 'build:118'],
       ['queue.enqueue', undefined],
       ['queue.size', 'build:118'],
@@ -71,30 +72,30 @@ describe('--fence flag', () => {
   });
 
   it('makes a command that queries nodes fail before any request is sent', async () => {
-    const cluster = queueCluster();
+    const cluster = createQueueCluster();
     const { ok, error } = await reply(cluster, 'status --fence build:118');
     expect(ok).to.equal(false);
     expect(error).to.include({ code: 'USAGE', definite: true });
-    expect(cluster.asked).to.be.empty;
+    expect(cluster.requests).to.be.empty;
   });
 
   it('is passed through shell arguments unchanged', () => {
-    for (const words of [
+    for (const args of [
       ['enqueue', '5', '--fence', 'build:118'],
       ['enqueue', '5', '--fence=build:118'],
       ['size', '--fence', 'my lock:118'],
     ]) {
-      const { flags } = parseCommand(joinShellArguments(words));
+      const { flags } = parseCommand(joinShellArguments(args));
       expect(flags).to.deep.equal({
-        fence: { lock: words.at(-1)?.startsWith('my') ? 'my lock' : 'build', token: 118 },
+        fence: { lock: args.at(-1)?.startsWith('my') ? 'my lock' : 'build', token: 118 },
       });
-      expect(toExecLines(words)).to.deep.equal([joinShellArguments(words)]);
+      expect(toExecLines(args)).to.deep.equal([joinShellArguments(args)]);
     }
   });
 
   it('accepts batch file variables for the lock, the token or the whole fence', async () => {
-    const cluster = queueCluster();
-    const { totals, lines } = await play(
+    const cluster = createQueueCluster();
+    const { totals, lines } = await runBatchText(
       [
         'version: 1',
         'vars: {lock: build, known: "build:117"}',
@@ -110,7 +111,7 @@ describe('--fence flag', () => {
       { cluster },
     );
     expect(totals, lines.join('\n')).to.include({ held: 6, code: 0 });
-    expect(fences(cluster).slice(2)).to.deep.equal([
+    expect(fencesSentTo(cluster).slice(2)).to.deep.equal([
       ['queue.size', 'build:1'],
       ['queue.size', 'build:1'],
       ['queue.size', 'build:117'],

@@ -8,92 +8,92 @@ import { failureOf } from './failure.js';
 const names = { nodes: ['n1', 'n2', 'n3'], groups: ['c', 's0'], heldLocks: ['build'] };
 
 /** The texts offered at the end of `line`, or at the cursor `|` in it. */
-function offered(line: string): string[] {
+function completionsFor(line: string): string[] {
   const cursor = line.includes('|') ? line.indexOf('|') : line.length;
-  return complete(line.replace('|', ''), cursor, names).candidates.map((one) => one.text);
+  return complete(line.replace('|', ''), cursor, names).candidates.map((candidate) => candidate.text);
 }
 
 describe('command completion', () => {
   it('offers every command with its help text on an empty line', () => {
     const { from, candidates } = complete('', 0, names);
     expect(from).to.equal(0);
-    expect(candidates.map((one) => one.text)).to.deep.equal(listCommands().map(([name]) => name));
-    expect(candidates.every((one) => one.help !== '')).to.equal(true);
+    expect(candidates.map((candidate) => candidate.text)).to.deep.equal(listCommands().map(([name]) => name));
+    expect(candidates.every((candidate) => candidate.help !== '')).to.equal(true);
   });
 
   it('completes command names and their aliases', () => {
-    expect(offered('enq')).to.deep.equal(['enqueue']);
-    expect(offered('ses')).to.deep.equal(['sessions', 'session']);
-    expect(offered('qui')).to.deep.equal(['quit']);
-    expect(offered('publ')).to.deep.equal(['publish']);
-    expect(offered('help st')).to.deep.equal(['stat', 'status', 'start', 'stop']);
-    expect(offered('xyz')).to.deep.equal([]);
+    expect(completionsFor('enq')).to.deep.equal(['enqueue']);
+    expect(completionsFor('ses')).to.deep.equal(['sessions', 'session']);
+    expect(completionsFor('qui')).to.deep.equal(['quit']);
+    expect(completionsFor('publ')).to.deep.equal(['publish']);
+    expect(completionsFor('help st')).to.deep.equal(['stat', 'status', 'start', 'stop']);
+    expect(completionsFor('xyz')).to.deep.equal([]);
   });
 
   it('completes arguments by their type, in both shell and call syntax', () => {
-    expect(offered('transfer ')).to.deep.equal(['n1', 'n2', 'n3']);
-    expect(offered('transfer(n')).to.deep.equal(['n1', 'n2', 'n3']);
-    expect(offered('use a')).to.deep.equal(['auto']);
+    expect(completionsFor('transfer ')).to.deep.equal(['n1', 'n2', 'n3']);
+    expect(completionsFor('transfer(n')).to.deep.equal(['n1', 'n2', 'n3']);
+    expect(completionsFor('use a')).to.deep.equal(['auto']);
     const queues = complete('consume ', 8, { ...names, activeQueues: ['default', 'jobs'] }).candidates;
     expect(queues.map(({ text }) => text)).to.deep.equal(['jobs', 'default']);
     const files = complete('get img', 7, { ...names, recentFiles: ['img/logo.png', 'img/a b', 'notes'] }).candidates;
     expect(files.map(({ text }) => text)).to.deep.equal(['img/logo.png']);
     const keys = complete('read p', 6, { ...names, recentKeys: ['price:42', 'p q', 'city'] }).candidates;
     expect(keys.map(({ text }) => text)).to.deep.equal(['price:42']);
-    expect(offered('put a b --w ')).to.deep.equal(['quorum', 'all']);
-    expect(offered('ack s0.a.1.1 --produce ')).to.deep.equal(['default']);
-    expect(offered('ack s0.a.1.1 --produce done ')).to.deep.equal([]);
-    expect(offered('focus ')).to.deep.equal(['c', 's0', 'auto']);
-    expect(offered('session 4 ')).to.deep.equal(['kill']);
-    expect(offered('session(4, k')).to.deep.equal(['kill']);
-    expect(offered('start n1 ')).to.deep.equal([]);
-    expect(offered('transfer(n1 ')).to.deep.equal([]);
+    expect(completionsFor('put a b --w ')).to.deep.equal(['quorum', 'all']);
+    expect(completionsFor('ack s0.a.1.1 --produce ')).to.deep.equal(['default']);
+    expect(completionsFor('ack s0.a.1.1 --produce done ')).to.deep.equal([]);
+    expect(completionsFor('focus ')).to.deep.equal(['c', 's0', 'auto']);
+    expect(completionsFor('session 4 ')).to.deep.equal(['kill']);
+    expect(completionsFor('session(4, k')).to.deep.equal(['kill']);
+    expect(completionsFor('start n1 ')).to.deep.equal([]);
+    expect(completionsFor('transfer(n1 ')).to.deep.equal([]);
   });
 
   it('completes both sides of a partition, and offers no node twice', () => {
-    const at = (line: string) => complete(line, line.length, names).candidates.map((one) => one.text);
+    const at = (line: string) => complete(line, line.length, names).candidates.map((candidate) => candidate.text);
     expect(at('partition ')).to.deep.equal(['n1', 'n2', 'n3', '|']);
     expect(at('partition n1 | n2 ')).to.deep.equal(['n3']);
     expect(at('partition n1 --')).to.deep.equal(['--one-way', '--json', '--timeout']);
     expect(at('partition(n1, |, n')).to.deep.equal(['n2', 'n3']);
-    expect(offered('slow n2 2')).to.deep.equal(['200ms', '2m']);
-    expect(offered('lose n2 ')).to.deep.equal(['1%', '10%', '30%']);
+    expect(completionsFor('slow n2 2')).to.deep.equal(['200ms', '2m']);
+    expect(completionsFor('lose n2 ')).to.deep.equal(['1%', '10%', '30%']);
   });
 
   it('completes flags that have not been given yet, and their values', () => {
-    expect(offered('log --')).to.deep.equal(['--from', '--group', '--json', '--timeout']);
-    expect(offered('log --from 3 --')).to.deep.equal(['--group', '--json', '--timeout']);
-    expect(offered('log 5 ')).to.deep.equal(['--from', '--group']);
-    expect(offered('log(5) --f')).to.deep.equal(['--from']);
-    expect(offered('log --group ')).to.deep.equal(['c', 's0']);
-    expect(offered('log --group s')).to.deep.equal(['s0']);
-    expect(offered('dequeue --wait ')).to.deep.equal(['200ms', '5s', '2m', '1h', '30d']);
-    expect(offered('log -- ')).to.deep.equal([]);
+    expect(completionsFor('log --')).to.deep.equal(['--from', '--group', '--json', '--timeout']);
+    expect(completionsFor('log --from 3 --')).to.deep.equal(['--group', '--json', '--timeout']);
+    expect(completionsFor('log 5 ')).to.deep.equal(['--from', '--group']);
+    expect(completionsFor('log(5) --f')).to.deep.equal(['--from']);
+    expect(completionsFor('log --group ')).to.deep.equal(['c', 's0']);
+    expect(completionsFor('log --group s')).to.deep.equal(['s0']);
+    expect(completionsFor('dequeue --wait ')).to.deep.equal(['200ms', '5s', '2m', '1h', '30d']);
+    expect(completionsFor('log -- ')).to.deep.equal([]);
   });
 
   it('offers --yes only for destructive commands', () => {
-    expect(offered('dequeue --y')).to.deep.equal([]);
-    expect(offered('revoke build --y')).to.deep.equal(['--yes']);
-    expect(offered('session 4 --y')).to.deep.equal([]);
-    expect(offered('session 4 kill --y')).to.deep.equal(['--yes']);
-    expect(offered('session(4, kill) --y')).to.deep.equal(['--yes']);
+    expect(completionsFor('dequeue --y')).to.deep.equal([]);
+    expect(completionsFor('revoke build --y')).to.deep.equal(['--yes']);
+    expect(completionsFor('session 4 --y')).to.deep.equal([]);
+    expect(completionsFor('session 4 kill --y')).to.deep.equal(['--yes']);
+    expect(completionsFor('session(4, kill) --y')).to.deep.equal(['--yes']);
   });
 
   it('completes node IDs after @', () => {
-    expect(offered('status @')).to.deep.equal(['@n1', '@n2', '@n3']);
-    expect(offered('size() @n2')).to.deep.equal(['@n2']);
+    expect(completionsFor('status @')).to.deep.equal(['@n1', '@n2', '@n3']);
+    expect(completionsFor('size() @n2')).to.deep.equal(['@n2']);
   });
 
   it('offers nothing inside quotes, brackets and free-form values', () => {
     for (const line of ['enqueue ', 'enqueue "en', 'enqueue {a', 'enqueue(["', 'enqueue "a"', 'nonsense '])
-      expect(offered(line), line).to.deep.equal([]);
+      expect(completionsFor(line), line).to.deep.equal([]);
   });
 
   it('replaces the text from the start of the token to the cursor', () => {
     expect(complete('transfer n', 10, names).from).to.equal(9);
     expect(complete('transfer(n', 10, names).from).to.equal(9);
     expect(complete('log --f 5', 7, names)).to.deep.include({ from: 4 });
-    expect(offered('lo|g 5')).to.deep.equal(['locks', 'lock', 'log', 'lose']);
+    expect(completionsFor('lo|g 5')).to.deep.equal(['locks', 'lock', 'log', 'lose']);
   });
 
   it('never throws, and returns a position within the line for any input', () => {
@@ -122,7 +122,7 @@ describe('command completion', () => {
       'status @',
       'groups ',
     ])
-      for (const text of offered(line))
+      for (const text of completionsFor(line))
         expect(() => parseCommand(line.replace(/@$/, '') + text), line + text).not.to.throw();
   });
 });
@@ -147,19 +147,19 @@ describe('command signatures', () => {
 describe('command help', () => {
   it('lists every command with its one-line summary', () => {
     const text = help();
-    for (const [name, word] of listCommands())
-      expect(text).to.match(new RegExp(`^  ${name}\\b.*${literal(word.help)}$`, 'm'));
+    for (const [name, command] of listCommands())
+      expect(text).to.match(new RegExp(`^  ${name}\\b.*${escapeRegExp(command.help)}$`, 'm'));
   });
 
   it("shows each command's usage, flags and result, with examples that parse", () => {
-    for (const [name, word] of listCommands()) {
+    for (const [name, command] of listCommands()) {
       const text = help(name);
-      expect(text).to.contain(formatUsage(name)).and.contain(word.help).and.contain(word.returns);
-      for (const flag of word.flags) expect(text).to.contain(`--${flag.name}`);
-      expect(word.examples).not.to.be.empty;
-      for (const example of word.examples) {
-        const { ahead, word: behind } = parseCommand(example);
-        expect(ahead?.word ?? behind).to.equal(name);
+      expect(text).to.contain(formatUsage(name)).and.contain(command.help).and.contain(command.returns);
+      for (const flag of command.flags) expect(text).to.contain(`--${flag.name}`);
+      expect(command.examples).not.to.be.empty;
+      for (const example of command.examples) {
+        const { ahead, word: innerCommand } = parseCommand(example);
+        expect(ahead?.word ?? innerCommand).to.equal(name);
       }
     }
   });
@@ -175,8 +175,8 @@ describe('command help', () => {
   it('starts each paragraph on a new line, and wraps only where the next word would not fit', () => {
     for (const [name, { details }] of listCommands()) {
       for (const paragraph of details.split('\n')) {
-        const broken = paragraph.split(' ').map(literal).join('[ \n]');
-        const [found] = new RegExp(`^${broken}$`, 'm').exec(help(name)) ?? [];
+        const wrappedPattern = paragraph.split(' ').map(escapeRegExp).join('[ \n]');
+        const [found] = new RegExp(`^${wrappedPattern}$`, 'm').exec(help(name)) ?? [];
         const lines = found?.split('\n') ?? [];
         expect(lines.join(' ')).to.equal(paragraph);
         for (const [i, line] of lines.slice(1).entries())
@@ -196,6 +196,6 @@ describe('command help', () => {
   });
 });
 
-function literal(text: string): string {
+function escapeRegExp(text: string): string {
   return text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
 }

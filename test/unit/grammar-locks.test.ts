@@ -8,23 +8,25 @@ import { failureOf } from './failure.js';
 const names = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };
 
 /** A command without the line it was typed as. */
-function meaning(line: string): object {
+function parseWithoutSource(line: string): object {
   return { ...parseCommand(line), line: '' };
 }
 
 /** [code, position] of the error of a line. */
-function wrong(line: string): unknown[] {
+function parseErrorOf(line: string): unknown[] {
   const error = failureOf(() => parseCommand(line));
   return [error.code, error.details['position']];
 }
 
-function offered(line: string): string[] {
-  return complete(line, line.length, names).candidates.map((one) => one.text);
+function completionsFor(line: string): string[] {
+  return complete(line, line.length, names).candidates.map((candidate) => candidate.text);
 }
 
 describe('parsing of acquire and try', () => {
   it('accepts one or more locks in shell or call syntax, with flags in any position', () => {
-    expect(meaning('acquire(a, b) --mode s,x --wait 5s')).to.deep.equal(meaning('acquire --wait 5s a --mode s,x b'));
+    expect(parseWithoutSource('acquire(a, b) --mode s,x --wait 5s')).to.deep.equal(
+      parseWithoutSource('acquire --wait 5s a --mode s,x b'),
+    );
     expect(parseCommand('acquire a b --mode s,x --hold 1m --delay 0 --note "at night"')).to.deep.include({
       arguments: { locks: ['a', 'b'] },
       flags: { mode: ['s', 'x'], hold: 60_000, delay: 0, note: 'at night' },
@@ -35,22 +37,21 @@ describe('parsing of acquire and try', () => {
   });
 
   it('rejects invalid lock names, modes and notes, and reports the position', () => {
-    expect(wrong('acquire')).to.deep.equal(['USAGE', 7]);
-    expect(wrong('acquire a b a')).to.deep.equal(['USAGE', 12]);
-    expect(wrong('acquire a {b: 1}')).to.deep.equal(['USAGE', 10]);
-    expect(wrong('acquire a ""')).to.deep.equal(['USAGE', 10]);
-    expect(wrong(`acquire a ${'x'.repeat(LIMITS.name_length_max + 1)}`)).to.deep.equal(['USAGE', 10]);
-    expect(wrong('acquire a --mode y')).to.deep.equal(['USAGE', 17]);
-    expect(wrong('acquire a --mode s,,x')).to.deep.equal(['USAGE', 17]);
-    expect(wrong(`acquire a --note ${'x'.repeat(LOCK_SERVICE.limits.note_length_max.value + 1)}`)).to.deep.equal([
-      'USAGE',
-      17,
-    ]);
-    expect(wrong('try a --wait 5s')).to.deep.equal(['USAGE', 6]);
+    expect(parseErrorOf('acquire')).to.deep.equal(['USAGE', 7]);
+    expect(parseErrorOf('acquire a b a')).to.deep.equal(['USAGE', 12]);
+    expect(parseErrorOf('acquire a {b: 1}')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('acquire a ""')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf(`acquire a ${'x'.repeat(LIMITS.name_length_max + 1)}`)).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('acquire a --mode y')).to.deep.equal(['USAGE', 17]);
+    expect(parseErrorOf('acquire a --mode s,,x')).to.deep.equal(['USAGE', 17]);
+    expect(parseErrorOf(`acquire a --note ${'x'.repeat(LOCK_SERVICE.limits.note_length_max.value + 1)}`)).to.deep.equal(
+      ['USAGE', 17],
+    );
+    expect(parseErrorOf('try a --wait 5s')).to.deep.equal(['USAGE', 6]);
     const many = Array.from({ length: LOCK_SERVICE.limits.locks_per_request_max.value + 1 }, (_, i) => `k${i}`).join(
       ' ',
     );
-    expect(wrong(`acquire ${many}`)[0]).to.equal('USAGE');
+    expect(parseErrorOf(`acquire ${many}`)[0]).to.equal('USAGE');
   });
 });
 
@@ -74,7 +75,7 @@ describe('parsing of fences', () => {
 
   it('rejects a malformed fence', () => {
     for (const text of ['build', 'build:', ':5', 'build:0', 'build:-1', 'build:1.5', 'build:x', '9007199254740993:'])
-      expect(wrong(`fence ${text}`), text).to.deep.equal(['USAGE', 6]);
+      expect(parseErrorOf(`fence ${text}`), text).to.deep.equal(['USAGE', 6]);
   });
 });
 
@@ -92,24 +93,24 @@ describe('parsing of other lock and semaphore commands', () => {
 
   it('parses lock modes, tokens and permit counts', () => {
     expect(parseCommand('convert a u').arguments).to.deep.equal({ lock: 'a', mode: 'u' });
-    expect(wrong('convert a')).to.deep.equal(['USAGE', 9]);
-    expect(wrong('convert a X')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('convert a')).to.deep.equal(['USAGE', 9]);
+    expect(parseErrorOf('convert a X')).to.deep.equal(['USAGE', 10]);
     expect(parseCommand('release a --token 118').flags).to.deep.equal({ token: 118 });
     expect(parseCommand('sem p set 0').arguments).to.deep.equal({ name: 'p', action: 'set', n: 0 });
     expect(parseCommand('sem(p, acquire, 2)').arguments).to.deep.equal({ name: 'p', action: 'acquire', n: 2 });
-    expect(wrong('sem p acquire -1')).to.deep.equal(['USAGE', 14]);
-    expect(wrong('sem p take')).to.deep.equal(['USAGE', 6]);
+    expect(parseErrorOf('sem p acquire -1')).to.deep.equal(['USAGE', 14]);
+    expect(parseErrorOf('sem p take')).to.deep.equal(['USAGE', 6]);
   });
 
   it('completes the names of held locks, lock modes and semaphore actions', () => {
-    expect(offered('release ')).to.deep.equal(['build', 'deploy']);
-    expect(offered('convert b')).to.deep.equal(['build']);
-    expect(offered('convert build ')).to.deep.equal(['x', 'u', 's']);
-    expect(offered('acquire k --mode ')).to.deep.equal(['x', 'u', 's']);
-    expect(offered('sem p ')).to.deep.equal(['set', 'acquire', 'release']);
-    expect(offered('acquire ')).to.deep.equal([]);
-    expect(offered('acquire k --f')).to.deep.equal(['--fence']);
-    expect(offered('status --f')).to.deep.equal([]);
+    expect(completionsFor('release ')).to.deep.equal(['build', 'deploy']);
+    expect(completionsFor('convert b')).to.deep.equal(['build']);
+    expect(completionsFor('convert build ')).to.deep.equal(['x', 'u', 's']);
+    expect(completionsFor('acquire k --mode ')).to.deep.equal(['x', 'u', 's']);
+    expect(completionsFor('sem p ')).to.deep.equal(['set', 'acquire', 'release']);
+    expect(completionsFor('acquire ')).to.deep.equal([]);
+    expect(completionsFor('acquire k --f')).to.deep.equal(['--fence']);
+    expect(completionsFor('status --f')).to.deep.equal([]);
   });
 
   it('shows the signatures of acquire, convert, sem and fence', () => {

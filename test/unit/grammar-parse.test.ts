@@ -6,12 +6,12 @@ import { isBlankLine, joinShellArguments, LINE_BYTES_MAX, parseCommand } from '.
 import { failureOf } from './failure.js';
 
 /** A command without the line it was typed as. */
-function meaning(line: string): object {
+function parseWithoutSource(line: string): object {
   return { ...parseCommand(line), line: '' };
 }
 
 /** [code, position] of the error of a line. */
-function wrong(line: string): unknown[] {
+function parseErrorOf(line: string): unknown[] {
   const error = failureOf(() => parseCommand(line));
   const { position } = error.details;
   return [error.code, position];
@@ -19,11 +19,13 @@ function wrong(line: string): unknown[] {
 
 describe('command line parser', () => {
   it('parses a command identically with and without parentheses', () => {
-    expect(meaning('enqueue(5)')).to.deep.equal(meaning('enqueue 5'));
-    expect(meaning('dequeue() --wait 5s @n2')).to.deep.equal(meaning('dequeue --wait 5s @n2'));
-    expect(meaning(' log( 50 ) --from 100 --json ')).to.deep.equal(meaning('log 50 --from=100 --json'));
-    expect(meaning('session(4, kill) --yes')).to.deep.equal(meaning('session 4 kill --yes'));
-    expect(meaning('status')).to.deep.equal(meaning('status()'));
+    expect(parseWithoutSource('enqueue(5)')).to.deep.equal(parseWithoutSource('enqueue 5'));
+    expect(parseWithoutSource('dequeue() --wait 5s @n2')).to.deep.equal(parseWithoutSource('dequeue --wait 5s @n2'));
+    expect(parseWithoutSource(' log( 50 ) --from 100 --json ')).to.deep.equal(
+      parseWithoutSource('log 50 --from=100 --json'),
+    );
+    expect(parseWithoutSource('session(4, kill) --yes')).to.deep.equal(parseWithoutSource('session 4 kill --yes'));
+    expect(parseWithoutSource('status')).to.deep.equal(parseWithoutSource('status()'));
   });
 
   it('keeps the original text of the line', () => {
@@ -35,43 +37,45 @@ describe('command line parser', () => {
   });
 
   it('treats a trailing @name as the target node, but not in quotes, in parentheses or after --', () => {
-    expect(meaning('enqueue @home @n2'))
+    expect(parseWithoutSource('enqueue @home @n2'))
       .to.include({ node: 'n2' })
       .and.deep.include({ arguments: { x: '@home' } });
-    expect(meaning('enqueue "@n2"'))
+    expect(parseWithoutSource('enqueue "@n2"'))
       .to.include({ node: null })
       .and.deep.include({ arguments: { x: '@n2' } });
-    expect(meaning('enqueue(@n2)'))
+    expect(parseWithoutSource('enqueue(@n2)'))
       .to.include({ node: null })
       .and.deep.include({ arguments: { x: '@n2' } });
-    expect(meaning('enqueue -- @n2'))
+    expect(parseWithoutSource('enqueue -- @n2'))
       .to.include({ node: null })
       .and.deep.include({ arguments: { x: '@n2' } });
-    expect(wrong('enqueue @n2')).to.deep.equal(['USAGE', 11]);
+    expect(parseErrorOf('enqueue @n2')).to.deep.equal(['USAGE', 11]);
   });
 
   it('accepts @node before the flags, unless the command needs that token as a value', () => {
-    expect(meaning('size @n2 --json')).to.deep.equal(meaning('size --json @n2'));
-    expect(meaning('size() @n2 --json')).to.deep.equal(meaning('size --json @n2'));
-    expect(meaning('write k v @n2 --expire 5s')).to.deep.equal(meaning('write k v --expire 5s @n2'));
-    expect(meaning('enqueue @n2 --file x')).to.include({ node: 'n2' });
-    expect(meaning('produce mail @bob --delay 5s')).to.deep.include({
+    expect(parseWithoutSource('size @n2 --json')).to.deep.equal(parseWithoutSource('size --json @n2'));
+    expect(parseWithoutSource('size() @n2 --json')).to.deep.equal(parseWithoutSource('size --json @n2'));
+    expect(parseWithoutSource('write k v @n2 --expire 5s')).to.deep.equal(
+      parseWithoutSource('write k v --expire 5s @n2'),
+    );
+    expect(parseWithoutSource('enqueue @n2 --file x')).to.include({ node: 'n2' });
+    expect(parseWithoutSource('produce mail @bob --delay 5s')).to.deep.include({
       node: null,
       arguments: { queue: 'mail', body: '@bob' },
     });
   });
 
   it('accepts flags anywhere between the command name and --', () => {
-    expect(meaning('log --from 3 5')).to.deep.equal(meaning('log 5 --from 3'));
-    expect(meaning('enqueue -- --json')).to.deep.include({ arguments: { x: '--json' }, flags: {} });
-    expect(meaning('enqueue "--json"')).to.deep.include({ arguments: { x: '--json' }, flags: {} });
-    expect(meaning('enqueue -5')).to.deep.include({ arguments: { x: -5 } });
+    expect(parseWithoutSource('log --from 3 5')).to.deep.equal(parseWithoutSource('log 5 --from 3'));
+    expect(parseWithoutSource('enqueue -- --json')).to.deep.include({ arguments: { x: '--json' }, flags: {} });
+    expect(parseWithoutSource('enqueue "--json"')).to.deep.include({ arguments: { x: '--json' }, flags: {} });
+    expect(parseWithoutSource('enqueue -5')).to.deep.include({ arguments: { x: -5 } });
   });
 
   it('fills in default arguments, and lets a flag replace an argument', () => {
-    expect(meaning('log')).to.deep.include({ arguments: { n: 20 } });
-    expect(meaning('enqueue --file "a b"')).to.deep.include({ arguments: {}, flags: { file: 'a b' } });
-    expect(wrong('enqueue 5 --file x')).to.deep.equal(['USAGE', 8]);
+    expect(parseWithoutSource('log')).to.deep.include({ arguments: { n: 20 } });
+    expect(parseWithoutSource('enqueue --file "a b"')).to.deep.include({ arguments: {}, flags: { file: 'a b' } });
+    expect(parseErrorOf('enqueue 5 --file x')).to.deep.equal(['USAGE', 8]);
   });
 
   it('classifies a command as having no effect, reading, changing or destructive', () => {
@@ -86,21 +90,21 @@ describe('command line parser', () => {
   });
 
   it('rejects flags inside the parentheses and values after them', () => {
-    expect(wrong('enqueue(--json)')).to.deep.equal(['USAGE', 8]);
-    expect(wrong('enqueue(5, --timeout 5s)')).to.deep.equal(['USAGE', 21]);
-    expect(wrong('dequeue(@n2)')).to.deep.equal(['USAGE', 8]);
-    expect(wrong('enqueue(5) 6')).to.deep.equal(['USAGE', 11]);
-    expect(wrong('enqueue(5)6')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('enqueue(--json)')).to.deep.equal(['USAGE', 8]);
+    expect(parseErrorOf('enqueue(5, --timeout 5s)')).to.deep.equal(['USAGE', 21]);
+    expect(parseErrorOf('dequeue(@n2)')).to.deep.equal(['USAGE', 8]);
+    expect(parseErrorOf('enqueue(5) 6')).to.deep.equal(['USAGE', 11]);
+    expect(parseErrorOf('enqueue(5)6')).to.deep.equal(['USAGE', 10]);
   });
 
   it('reports the position of unbalanced parentheses and misplaced commas', () => {
-    expect(wrong('enqueue(')).to.deep.equal(['USAGE', 7]);
-    expect(wrong('enqueue(5')).to.deep.equal(['USAGE', 7]);
-    expect(wrong('enqueue(5,')).to.deep.equal(['USAGE', 7]);
-    expect(wrong('enqueue(,)')).to.deep.equal(['USAGE', 8]);
-    expect(wrong('enqueue(5,)')).to.deep.equal(['USAGE', 10]);
-    expect(wrong('enqueue(a b)')).to.deep.equal(['USAGE', 10]);
-    expect(wrong('enqueue(f(x))')).to.deep.equal(['USAGE', 9]);
+    expect(parseErrorOf('enqueue(')).to.deep.equal(['USAGE', 7]);
+    expect(parseErrorOf('enqueue(5')).to.deep.equal(['USAGE', 7]);
+    expect(parseErrorOf('enqueue(5,')).to.deep.equal(['USAGE', 7]);
+    expect(parseErrorOf('enqueue(,)')).to.deep.equal(['USAGE', 8]);
+    expect(parseErrorOf('enqueue(5,)')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('enqueue(a b)')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('enqueue(f(x))')).to.deep.equal(['USAGE', 9]);
   });
 
   it('rejects a second value for enqueue, and suggests quoting', () => {
@@ -123,15 +127,15 @@ describe('command line parser', () => {
   });
 
   it('rejects missing, extra, unknown, duplicate and invalid arguments or flags', () => {
-    expect(wrong('transfer')).to.deep.equal(['USAGE', 8]);
-    expect(wrong('status all')).to.deep.equal(['USAGE', 7]);
-    expect(wrong('log --wait 5s')).to.deep.equal(['USAGE', 4]);
-    expect(wrong('log --from')).to.deep.equal(['USAGE', 10]);
-    expect(wrong('log --from --json')).to.deep.equal(['USAGE', 10]);
-    expect(wrong('log --from 1 --from 2')).to.deep.equal(['USAGE', 13]);
-    expect(wrong('log --json=yes')).to.deep.equal(['USAGE', 4]);
-    for (const n of ['0', '501', '1.5', 'x', '"5"']) expect(wrong(`log ${n}`), n).to.deep.equal(['USAGE', 4]);
-    expect(wrong(`use ${'n'.repeat(33)}`)).to.deep.equal(['USAGE', 4]);
+    expect(parseErrorOf('transfer')).to.deep.equal(['USAGE', 8]);
+    expect(parseErrorOf('status all')).to.deep.equal(['USAGE', 7]);
+    expect(parseErrorOf('log --wait 5s')).to.deep.equal(['USAGE', 4]);
+    expect(parseErrorOf('log --from')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('log --from --json')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('log --from 1 --from 2')).to.deep.equal(['USAGE', 13]);
+    expect(parseErrorOf('log --json=yes')).to.deep.equal(['USAGE', 4]);
+    for (const n of ['0', '501', '1.5', 'x', '"5"']) expect(parseErrorOf(`log ${n}`), n).to.deep.equal(['USAGE', 4]);
+    expect(parseErrorOf(`use ${'n'.repeat(33)}`)).to.deep.equal(['USAGE', 4]);
   });
 
   it('names a missing or invalid argument as the usage text does', () => {
@@ -145,52 +149,60 @@ describe('command line parser', () => {
 
   it('parses both sides of a partition, with or without spaces around the bar', () => {
     const sides = { arguments: { sides: { left: ['n1'], right: ['n2', 'n3'] } } };
-    expect(meaning('partition n1 | n2 n3')).to.deep.include(sides);
-    expect(meaning('partition n1|n2 n3')).to.deep.include(sides);
-    expect(meaning('partition(n1, |, n2, n3)')).to.deep.include(sides);
-    expect(meaning(joinShellArguments(['partition', 'n1', '|', 'n2', 'n3']))).to.deep.include(sides);
-    expect(meaning('partition --one-way "n1" | n2 n3')).to.deep.include({ ...sides, flags: { 'one-way': true } });
+    expect(parseWithoutSource('partition n1 | n2 n3')).to.deep.include(sides);
+    expect(parseWithoutSource('partition n1|n2 n3')).to.deep.include(sides);
+    expect(parseWithoutSource('partition(n1, |, n2, n3)')).to.deep.include(sides);
+    expect(parseWithoutSource(joinShellArguments(['partition', 'n1', '|', 'n2', 'n3']))).to.deep.include(sides);
+    expect(parseWithoutSource('partition --one-way "n1" | n2 n3')).to.deep.include({
+      ...sides,
+      flags: { 'one-way': true },
+    });
   });
 
   it('reports the position of an error in the sides of a partition', () => {
-    expect(wrong('partition')).to.deep.equal(['USAGE', 9]);
-    expect(wrong('partition n1 n2')).to.deep.equal(['USAGE', 15]);
-    expect(wrong('partition n1 |')).to.deep.equal(['USAGE', 14]);
-    expect(wrong('partition | n1')).to.deep.equal(['USAGE', 10]);
-    expect(wrong('partition n1 | n2 | n3')).to.deep.equal(['USAGE', 18]);
-    expect(wrong('partition n1|n2 n1')).to.deep.equal(['USAGE', 16]);
-    expect(wrong('partition n1 | {a: 1}')).to.deep.equal(['USAGE', 15]);
-    expect(wrong(`partition n1 | ${'n'.repeat(33)}`)).to.deep.equal(['USAGE', 15]);
+    expect(parseErrorOf('partition')).to.deep.equal(['USAGE', 9]);
+    expect(parseErrorOf('partition n1 n2')).to.deep.equal(['USAGE', 15]);
+    expect(parseErrorOf('partition n1 |')).to.deep.equal(['USAGE', 14]);
+    expect(parseErrorOf('partition | n1')).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf('partition n1 | n2 | n3')).to.deep.equal(['USAGE', 18]);
+    expect(parseErrorOf('partition n1|n2 n1')).to.deep.equal(['USAGE', 16]);
+    expect(parseErrorOf('partition n1 | {a: 1}')).to.deep.equal(['USAGE', 15]);
+    expect(parseErrorOf(`partition n1 | ${'n'.repeat(33)}`)).to.deep.equal(['USAGE', 15]);
   });
 
   it('suggests a correction for a misspelled command, flag or keyword', () => {
-    const meant = (line: string) => {
+    const suggestionFor = (line: string) => {
       const { suggestion } = failureOf(() => parseCommand(line)).details;
       return suggestion;
     };
     expect(failureOf(() => parseCommand('enqeue 5')).code).to.equal('UNKNOWN_WORD');
     expect(failureOf(() => parseCommand('enqeue 5')).message).to.contain('did you mean enqueue?');
-    expect(meant('dequeu')).to.equal('dequeue');
-    expect(meant('Status')).to.equal('status');
-    expect(['unlock k', 'push 5', 'pop', 'quti'].map(meant)).to.deep.equal(['release', 'enqueue', 'dequeue', 'quit']);
-    expect(meant('log --form 3')).to.equal('--from');
-    expect(meant('session 4 kil')).to.equal('kill');
-    expect(meant('xyzzy')).to.equal(undefined);
+    expect(suggestionFor('dequeu')).to.equal('dequeue');
+    expect(suggestionFor('Status')).to.equal('status');
+    expect(['unlock k', 'push 5', 'pop', 'quti'].map(suggestionFor)).to.deep.equal([
+      'release',
+      'enqueue',
+      'dequeue',
+      'quit',
+    ]);
+    expect(suggestionFor('log --form 3')).to.equal('--from');
+    expect(suggestionFor('session 4 kil')).to.equal('kill');
+    expect(suggestionFor('xyzzy')).to.equal(undefined);
   });
 
   it('treats an empty line or a comment as blank', () => {
     expect(['', '   ', '# enqueue(5)', '  #x'].map(isBlankLine)).to.deep.equal([true, true, true, true]);
     expect(isBlankLine('size # 5')).to.equal(false);
-    expect(wrong('# x')).to.deep.equal(['USAGE', 0]);
+    expect(parseErrorOf('# x')).to.deep.equal(['USAGE', 0]);
   });
 
   it('accepts lines of up to 1 MiB and rejects longer lines', () => {
     const line = `enqueue "${'x'.repeat(LINE_BYTES_MAX - 10)}"`;
-    expect(meaning(line)).to.deep.include({ arguments: { x: 'x'.repeat(LINE_BYTES_MAX - 10) } });
-    expect(wrong(`${line} `)).to.deep.equal(['USAGE', 0]);
-    expect(wrong(`enqueue ${'é'.repeat(LINE_BYTES_MAX / 2)}`)).to.deep.equal(['USAGE', 0]);
-    expect(wrong(`enqueue(${'a,'.repeat(500_000)}a)`)).to.deep.equal(['USAGE', 10]);
-    expect(wrong(`enqueue -- ${'a '.repeat(500_000)}`)).to.deep.equal(['USAGE', 13]);
+    expect(parseWithoutSource(line)).to.deep.include({ arguments: { x: 'x'.repeat(LINE_BYTES_MAX - 10) } });
+    expect(parseErrorOf(`${line} `)).to.deep.equal(['USAGE', 0]);
+    expect(parseErrorOf(`enqueue ${'é'.repeat(LINE_BYTES_MAX / 2)}`)).to.deep.equal(['USAGE', 0]);
+    expect(parseErrorOf(`enqueue(${'a,'.repeat(500_000)}a)`)).to.deep.equal(['USAGE', 10]);
+    expect(parseErrorOf(`enqueue -- ${'a '.repeat(500_000)}`)).to.deep.equal(['USAGE', 13]);
   });
 
   it('returns a command or throws a ConcordError with a position for any input', () => {
@@ -244,7 +256,7 @@ describe('command line parser', () => {
 
 describe('conversion of shell arguments to a command line', () => {
   it('keeps each shell argument as one token', () => {
-    const value = (...words: string[]) => (parseCommand(joinShellArguments(words)).arguments as { x: unknown }).x;
+    const value = (...args: string[]) => (parseCommand(joinShellArguments(args)).arguments as { x: unknown }).x;
     expect(value('enqueue', '5')).to.equal(5);
     expect(value('enqueue', '"5"')).to.equal('5');
     expect(value('enqueue', 'hello  world')).to.equal('hello  world');

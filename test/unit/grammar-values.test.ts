@@ -5,14 +5,14 @@ import { formatValue, parseCommand, toJson } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 
 /** The value that `text` is as the argument of enqueue, in both forms. */
-function valueIn(text: string): unknown {
+function parseValue(text: string): unknown {
   const plain = parseCommand(`enqueue ${text}`);
   const call = parseCommand(`enqueue(${text})`);
   expect(call.arguments).to.deep.equal(plain.arguments);
   return (plain.arguments as { x: unknown }).x;
 }
 
-function positionOf(line: string): unknown {
+function errorPositionOf(line: string): unknown {
   const error = failureOf(() => parseCommand(line));
   expect(error.code).to.equal('USAGE');
   const { position } = error.details;
@@ -28,20 +28,20 @@ describe('percentage arguments', () => {
 
   it('rejects a value that is out of range, quoted or lacks a single percent sign', () => {
     for (const text of ['10', '101%', '-1%', '%', '1e1%', '"10%"', '10%%'])
-      expect(positionOf(`lose n2 ${text}`), text).to.equal(8);
+      expect(errorPositionOf(`lose n2 ${text}`), text).to.equal(8);
   });
 });
 
 describe('parsing of values', () => {
   it('parses a token that is valid JSON as that value', () => {
-    expect(valueIn('41')).to.equal(41);
-    expect(valueIn('-5')).to.equal(-5);
-    expect(valueIn('1.5e3')).to.equal(1500);
-    expect(valueIn('true')).to.equal(true);
-    expect(valueIn('false')).to.equal(false);
-    expect(valueIn('null')).to.equal(null);
-    expect(valueIn('"41"')).to.equal('41');
-    expect(valueIn('"a \\"b\\", (c) \\u00e9"')).to.equal('a "b", (c) é');
+    expect(parseValue('41')).to.equal(41);
+    expect(parseValue('-5')).to.equal(-5);
+    expect(parseValue('1.5e3')).to.equal(1500);
+    expect(parseValue('true')).to.equal(true);
+    expect(parseValue('false')).to.equal(false);
+    expect(parseValue('null')).to.equal(null);
+    expect(parseValue('"41"')).to.equal('41');
+    expect(parseValue('"a \\"b\\", (c) \\u00e9"')).to.equal('a "b", (c) é');
   });
 
   it('keeps a numeric-looking token as a string if parsing it as a number would lose characters', () => {
@@ -55,8 +55,10 @@ describe('parsing of values', () => {
       '0.12345678901234567891',
       '1e-400',
     ])
-      expect(valueIn(text), text).to.equal(text);
-    expect([valueIn('1e-7'), valueIn('1e+21')], 'exponent notation as used in replies').to.deep.equal([1e-7, 1e21]);
+      expect(parseValue(text), text).to.equal(text);
+    expect([parseValue('1e-7'), parseValue('1e+21')], 'exponent notation as used in replies').to.deep.equal([
+      1e-7, 1e21,
+    ]);
   });
 
   it('adds a note if a number will be printed differently than it was typed', () => {
@@ -87,17 +89,17 @@ describe('parsing of values', () => {
       'naïve',
       '#5',
     ])
-      expect(valueIn(text)).to.equal(text);
+      expect(parseValue(text)).to.equal(text);
   });
 
   it('parses nested objects and arrays, with or without quotes around keys', () => {
-    expect(valueIn('{a: 1, "b c": [true, null, "x ) , }"], tag-1: {}}')).to.deep.equal({
+    expect(parseValue('{a: 1, "b c": [true, null, "x ) , }"], tag-1: {}}')).to.deep.equal({
       a: 1,
       'b c': [true, null, 'x ) , }'],
       'tag-1': {},
     });
-    expect(valueIn('[ ]')).to.deep.equal([]);
-    expect(valueIn('[[1,2],[3]]')).to.deep.equal([[1, 2], [3]]);
+    expect(parseValue('[ ]')).to.deep.equal([]);
+    expect(parseValue('[[1,2],[3]]')).to.deep.equal([[1, 2], [3]]);
   });
 
   it('parses every JSON value unchanged', () => {
@@ -105,53 +107,53 @@ describe('parsing of values', () => {
       fc.property(fc.jsonValue({ maxDepth: 4 }), (value) => {
         const text = JSON.stringify(value);
         fc.pre(!text.includes('__proto__'));
-        expect(valueIn(text)).to.deep.equal(JSON.parse(text));
+        expect(parseValue(text)).to.deep.equal(JSON.parse(text));
       }),
     );
   });
 
   it('parses `hex:` followed by pairs of hex digits as bytes, and rejects other digits', () => {
-    expect(valueIn('hex:00fF')).to.deep.equal(Buffer.from([0, 255]));
-    expect(valueIn('hex:')).to.deep.equal(Buffer.alloc(0));
-    expect(valueIn('"hex:00ff"')).to.equal('hex:00ff');
-    expect(positionOf('enqueue hex:0')).to.equal(8);
-    expect(positionOf('enqueue hex:zz')).to.equal(8);
+    expect(parseValue('hex:00fF')).to.deep.equal(Buffer.from([0, 255]));
+    expect(parseValue('hex:')).to.deep.equal(Buffer.alloc(0));
+    expect(parseValue('"hex:00ff"')).to.equal('hex:00ff');
+    expect(errorPositionOf('enqueue hex:0')).to.equal(8);
+    expect(errorPositionOf('enqueue hex:zz')).to.equal(8);
   });
 
   it('rejects a number inside an array or object only if it would be rounded or overflow', () => {
-    expect(valueIn('9007199254740991')).to.equal(Number.MAX_SAFE_INTEGER);
-    expect(valueIn('[1e21, -1.5e300, 1000000000000000000000, 72225e2, 0.10000000000000001]')).to.deep.equal([
+    expect(parseValue('9007199254740991')).to.equal(Number.MAX_SAFE_INTEGER);
+    expect(parseValue('[1e21, -1.5e300, 1000000000000000000000, 72225e2, 0.10000000000000001]')).to.deep.equal([
       1e21, -1.5e300, 1e21, 7222500, 0.1,
     ]);
-    expect(positionOf('enqueue [1, 9007199254740993]')).to.equal(12);
-    expect(positionOf('enqueue {id: -12345678901234567890}')).to.equal(13);
-    expect(positionOf('enqueue [1e400]')).to.equal(9);
+    expect(errorPositionOf('enqueue [1, 9007199254740993]')).to.equal(12);
+    expect(errorPositionOf('enqueue {id: -12345678901234567890}')).to.equal(13);
+    expect(errorPositionOf('enqueue [1e400]')).to.equal(9);
   });
 
   it('reports the position of malformed brackets and quotes', () => {
-    expect(positionOf('enqueue "abc')).to.equal(8);
-    expect(positionOf('enqueue {a: 1')).to.equal(8);
-    expect(positionOf('enqueue {a 1}')).to.equal(11);
-    expect(positionOf('enqueue [1 2]')).to.equal(11);
-    expect(positionOf('enqueue [1,]')).to.equal(11);
-    expect(positionOf('enqueue {a: b}')).to.equal(12);
-    expect(positionOf('enqueue "a"b')).to.equal(11);
-    expect(positionOf('enqueue {a:1}}')).to.equal(13);
-    expect(positionOf('enqueue {__proto__: 1}')).to.equal(9);
-    expect(positionOf('enqueue "\\x"')).to.equal(8);
+    expect(errorPositionOf('enqueue "abc')).to.equal(8);
+    expect(errorPositionOf('enqueue {a: 1')).to.equal(8);
+    expect(errorPositionOf('enqueue {a 1}')).to.equal(11);
+    expect(errorPositionOf('enqueue [1 2]')).to.equal(11);
+    expect(errorPositionOf('enqueue [1,]')).to.equal(11);
+    expect(errorPositionOf('enqueue {a: b}')).to.equal(12);
+    expect(errorPositionOf('enqueue "a"b')).to.equal(11);
+    expect(errorPositionOf('enqueue {a:1}}')).to.equal(13);
+    expect(errorPositionOf('enqueue {__proto__: 1}')).to.equal(9);
+    expect(errorPositionOf('enqueue "\\x"')).to.equal(8);
   });
 
   it('limits nesting to 32 levels', () => {
-    expect(valueIn(`${'['.repeat(32)}${']'.repeat(32)}`)).to.be.an('array');
-    expect(positionOf(`enqueue ${'['.repeat(33)}${']'.repeat(33)}`)).to.equal(40);
-    expect(positionOf(`enqueue ${'['.repeat(500_000)}`)).to.equal(40);
+    expect(parseValue(`${'['.repeat(32)}${']'.repeat(32)}`)).to.be.an('array');
+    expect(errorPositionOf(`enqueue ${'['.repeat(33)}${']'.repeat(33)}`)).to.equal(40);
+    expect(errorPositionOf(`enqueue ${'['.repeat(500_000)}`)).to.equal(40);
   });
 
   it('parses durations with the units ms, s, m, h and d, and a bare 0', () => {
     const wait = (text: string) => (parseCommand(`dequeue --wait ${text}`).flags as { wait: number }).wait;
     expect(['200ms', '5s', '2m', '1h', '0'].map(wait)).to.deep.equal([200, 5000, 120_000, 3_600_000, 0]);
     for (const text of ['5', '5 s', '1.5s', '-1s', '"5s"', '5w', '99999999999999999999d', '[1]'])
-      expect(positionOf(`dequeue --wait ${text}`), text).to.equal(15);
+      expect(errorPositionOf(`dequeue --wait ${text}`), text).to.equal(15);
   });
 
   it('accepts long durations for expiry and delay, and caps waits at the maximum timer duration', () => {
@@ -166,7 +168,7 @@ describe('parsing of values', () => {
       wait: 2 ** 31 - 1,
       timeout: 2 ** 31 - 1,
     });
-    expect(positionOf('acquire k --hold 50d')).to.equal(17);
+    expect(errorPositionOf('acquire k --hold 50d')).to.equal(17);
   });
 });
 
@@ -196,8 +198,8 @@ describe('formatting of values', () => {
     fc.assert(
       fc.property(fc.oneof(text, fc.jsonValue({ maxDepth: 3 }), fc.uint8Array().map(Buffer.from)), (value) => {
         fc.pre(!JSON.stringify(value).includes('__proto__'));
-        const back = valueIn(formatValue(value));
-        expect(back).to.deep.equal(Buffer.isBuffer(value) ? value : JSON.parse(JSON.stringify(value)));
+        const reparsed = parseValue(formatValue(value));
+        expect(reparsed).to.deep.equal(Buffer.isBuffer(value) ? value : JSON.parse(JSON.stringify(value)));
       }),
     );
   });

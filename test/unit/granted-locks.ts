@@ -10,7 +10,7 @@ import type {
 import { ConcordError } from '../../protocol/errors.js';
 
 /** What every answer comes with. */
-const RECEIPT = { value: null, node: 'n1', group: 'c', term: 3, index: 118, ms: 2 };
+const RESPONSE_METADATA = { value: null, node: 'n1', group: 'c', term: 3, index: 118, ms: 2 };
 
 /** A hold of a lock. */
 export class GrantedLock implements Lock {
@@ -37,14 +37,14 @@ export class GrantedLock implements Lock {
   }
 
   async release(options?: CallOptions): Promise<void> {
-    this.#locks.asked.push({ what: 'release', lock: this.name, options });
-    options?.onReceipt?.(RECEIPT);
+    this.#locks.calls.push({ what: 'release', lock: this.name, options });
+    options?.onReceipt?.(RESPONSE_METADATA);
     this.state = 'released';
   }
 
   async convert(mode: LockMode, options?: CallOptions & { wait_ms?: number }): Promise<void> {
-    this.#locks.asked.push({ what: `convert ${mode}`, lock: this.name, options });
-    options?.onReceipt?.(RECEIPT);
+    this.#locks.calls.push({ what: `convert ${mode}`, lock: this.name, options });
+    options?.onReceipt?.(RESPONSE_METADATA);
     this.mode = mode;
     this.token += 1;
   }
@@ -64,40 +64,40 @@ export class GrantedLock implements Lock {
 export class GrantedLocks implements LockContext {
   readonly owner = 1;
   readonly held: GrantedLock[] = [];
-  readonly asked: { readonly what: string; readonly lock: unknown; readonly options: object | undefined }[] = [];
+  readonly calls: { readonly what: string; readonly lock: unknown; readonly options: object | undefined }[] = [];
   /** Thrown by the next acquire. */
-  refusal: ConcordError | undefined;
+  nextError: ConcordError | undefined;
   /** What acquire waits for. */
-  granting: Promise<void> = Promise.resolve();
-  readonly #listeners = new Set<(news: LockNews) => void>();
+  grantGate: Promise<void> = Promise.resolve();
+  readonly #listeners = new Set<(event: LockNews) => void>();
 
   async acquire(
-    wanted: string | readonly (string | readonly [string, LockMode])[],
+    requested: string | readonly (string | readonly [string, LockMode])[],
     options?: AcquireOptions,
   ): Promise<GrantedLock[]> {
-    this.asked.push({ what: 'acquire', lock: wanted, options });
-    const { refusal } = this;
-    this.refusal = undefined;
-    if (refusal !== undefined) throw refusal;
-    await this.granting;
-    options?.onReceipt?.(RECEIPT);
-    const all = typeof wanted === 'string' ? [wanted] : wanted;
-    const granted = all.map((one) => {
-      const [name, mode] = typeof one === 'string' ? ([one, 'x'] as const) : one;
+    this.calls.push({ what: 'acquire', lock: requested, options });
+    const { nextError } = this;
+    this.nextError = undefined;
+    if (nextError !== undefined) throw nextError;
+    await this.grantGate;
+    options?.onReceipt?.(RESPONSE_METADATA);
+    const all = typeof requested === 'string' ? [requested] : requested;
+    const granted = all.map((item) => {
+      const [name, mode] = typeof item === 'string' ? ([item, 'x'] as const) : item;
       return new GrantedLock(name, mode, 118, this);
     });
     this.held.push(...granted);
     return granted;
   }
 
-  onNews(listener: (news: LockNews) => void): () => void {
+  onNews(listener: (event: LockNews) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
   /** A lock is lost, and everybody is told why. */
   lose(name: string, kind: LockNews['kind'] = 'revoked', owner = this.owner): void {
-    const lock = this.held.find((one) => one.name === name && one.state === 'held');
+    const lock = this.held.find((item) => item.name === name && item.state === 'held');
     lock?.lose();
     for (const listener of this.#listeners) listener({ kind, lock: name, token: lock?.token ?? 0, owner, ms: 0 });
   }

@@ -6,7 +6,7 @@ import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 export const ADDRESS = 'n1:7101';
 
 /** The hello of a client. */
-export function hello(change: Partial<MessageOf<'hello'>> = {}): MessageOf<'hello'> {
+export function hello(overrides: Partial<MessageOf<'hello'>> = {}): MessageOf<'hello'> {
   return {
     kind: 'hello',
     protocol: PROTOCOL_VERSION,
@@ -21,12 +21,12 @@ export function hello(change: Partial<MessageOf<'hello'>> = {}): MessageOf<'hell
     recorded: '',
     as_of: 0,
     to: '',
-    ...change,
+    ...overrides,
   };
 }
 
 /** The welcome of node n1. */
-export function welcome(change: Partial<MessageOf<'welcome'>> = {}): MessageOf<'welcome'> {
+export function welcome(overrides: Partial<MessageOf<'welcome'>> = {}): MessageOf<'welcome'> {
   return {
     kind: 'welcome',
     protocol: PROTOCOL_VERSION,
@@ -38,6 +38,6 @@ export function welcome(change: Partial<MessageOf<'welcome'>> = {}): MessageOf<'
     features: [],
     frame_bytes_max: LIMITS.frame_bytes_max,
     recorded: '',
-    ...change,
+    ...overrides,
   };
 }

@@ -3,52 +3,52 @@ import { expect } from 'chai';
 import { ShardMover } from '../../node/placement/group-mover.js';
 import type { Configuration, Members } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
-import { MapGroup } from './map-words.js';
+import { ClusterMapFixture } from './map-words.js';
 
-const voting = (...voters: string[]): Configuration => ({ voters, outgoing: [], learners: [] });
+const configurationOf = (...voters: string[]): Configuration => ({ voters, outgoing: [], learners: [] });
 
 describe("shard move on the shard's leader", () => {
   it('detects the committed final configuration by polling, and reports it until the cluster map records the move', () => {
-    const c = new MapGroup().found(1);
-    c.join('n4');
-    c.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
-    let committed = voting('n1', 'n2', 'n3');
-    const aims: Members[] = [];
+    const coordination = new ClusterMapFixture().bootstrap(1);
+    coordination.join('n4');
+    coordination.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
+    let committed = configurationOf('n1', 'n2', 'n3');
+    const targets: Members[] = [];
     const raft = {
       id: 's0',
       isLeader: true,
       commit: 9,
       log: { last: 9 },
       configurationAt: () => committed,
-      setTargetMembers: (to: Members) => aims.push(to),
+      setTargetMembers: (to: Members) => targets.push(to),
     };
-    const told: (readonly (readonly [string, number])[])[] = [];
+    const reports: (readonly (readonly [string, number])[])[] = [];
     const mover = new ShardMover({
       self: 'n1',
       now: () => 0,
-      map: () => c.map,
+      map: () => coordination.map,
       shards: () => [{ raft } as unknown as Replica],
       timeInRole: () => 0,
       canLead: () => true,
       refreshMap: (done) => done(true),
-      reportSettled: (shards) => told.push(shards),
+      reportSettled: (shards) => reports.push(shards),
     });
     /** Turns come when they are due, and for no other reason. */
-    const next = () => {
+    const runAtDeadline = () => {
       const due = mover.deadline();
       if (due < Number.POSITIVE_INFINITY) mover.onIterationEnd(due);
       return due;
     };
 
-    next();
-    expect([aims.at(-1), told]).to.deep.equal([{ voters: ['n1', 'n2', 'n4'], learners: [] }, []]);
-    committed = voting('n1', 'n2', 'n4');
-    next();
-    expect(told).to.deep.equal([[['s0', 2]]]);
-    next();
-    expect(told, 'the first report may have been lost').to.have.length(2);
-    c.settle('s0', 2);
-    next();
-    expect([next(), told.length]).to.deep.equal([Number.POSITIVE_INFINITY, 2]);
+    runAtDeadline();
+    expect([targets.at(-1), reports]).to.deep.equal([{ voters: ['n1', 'n2', 'n4'], learners: [] }, []]);
+    committed = configurationOf('n1', 'n2', 'n4');
+    runAtDeadline();
+    expect(reports).to.deep.equal([[['s0', 2]]]);
+    runAtDeadline();
+    expect(reports, 'the first report may have been lost').to.have.length(2);
+    coordination.settle('s0', 2);
+    runAtDeadline();
+    expect([runAtDeadline(), reports.length]).to.deep.equal([Number.POSITIVE_INFINITY, 2]);
   });
 });

@@ -13,7 +13,7 @@ import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { seededRandom } from '../simulation/time.js';
-import { envelopeOf } from './replica.js';
+import { commandEnvelope } from './replica.js';
 
 /** Simulated time goes in steps of this, ms. */
 const STEP_MS = 10;
@@ -21,14 +21,14 @@ const STEP_MS = 10;
 const ELECTION_MS_MAX = 20_000;
 
 /** A client that writes down what it is told. */
-export class Listener implements Client {
+export class RecordingClient implements Client {
   static #count = 0;
-  readonly number = ++Listener.#count;
-  readonly answers: Message[] = [];
+  readonly number = ++RecordingClient.#count;
+  readonly responses: Message[] = [];
   readonly pushes: Message[] = [];
 
   respond(message: Message): void {
-    this.answers.push(message);
+    this.responses.push(message);
   }
 
   flushIfIdle(): void {}
@@ -37,7 +37,7 @@ export class Listener implements Client {
     this.pushes.push(message);
   }
 
-  queueLargeResponse(begin: (over: () => void) => void): void {
+  queueLargeResponse(begin: (done: () => void) => void): void {
     begin(() => {});
   }
 
@@ -46,20 +46,20 @@ export class Listener implements Client {
   traceOf(): undefined {}
 
   /** The answers by correlation: 'pending', a code, or the value. */
-  get said(): Record<number, unknown> {
+  get outcomes(): Record<number, unknown> {
     return Object.fromEntries(
-      this.answers.map((message) => [(message as { correlation: number }).correlation, sense(message)]),
+      this.responses.map((message) => [(message as { correlation: number }).correlation, outcomeOf(message)]),
     );
   }
 
   failure(correlation: number): MessageOf<'failure'> | undefined {
-    return this.answers.find(
+    return this.responses.find(
       (message): message is MessageOf<'failure'> => message.kind === 'failure' && message.correlation === correlation,
     );
   }
 }
 
-function sense(message: Message): unknown {
+function outcomeOf(message: Message): unknown {
   switch (message.kind) {
     case 'failure':
       return message.code;
@@ -72,20 +72,20 @@ function sense(message: Message): unknown {
   }
 }
 
-export class GroupsWorld {
+export class GroupsFixture {
   now = 1000;
   readonly nodes = new Map<string, Groups>();
   readonly #reads = new Map<string, ReadHandler>();
   /** "n1/c": what that replica saves does not become durable. */
   readonly stalled = new Set<string>();
   /** "n1/c": that replica hears nothing. */
-  readonly unreached = new Set<string>();
+  readonly unreachable = new Set<string>();
   /** The newest version of entries that n3 understands: it tells no dates yet. */
-  understood = 2;
+  supportedVersion = 2;
   /** What time it is by the clocks of a majority, ms since 1970; 0: nobody knows. */
-  wall = (): number | undefined => 0;
+  wallTime = (): number | undefined => 0;
   /** Done once a turn, as a node's watchers are. */
-  onTurn: () => void = () => {};
+  onIteration: () => void = () => {};
   #tasks: (() => void)[] = [];
 
   constructor(
@@ -114,8 +114,8 @@ export class GroupsWorld {
           {
             now: () => this.now,
             wake: () => {},
-            wall: () => this.wall(),
-            findOutdated: (_, version) => (version > this.understood ? 'n3' : ''),
+            wall: () => this.wallTime(),
+            findOutdated: (_, version) => (version > this.supportedVersion ? 'n3' : ''),
             readBatch: (place, done) => void this.#tasks.push(() => done(place as Buffer)),
             readRow: () => undefined,
             rowsAfter: () => [].values(),
@@ -141,7 +141,7 @@ export class GroupsWorld {
     };
     const host = {
       now: () => this.now,
-      notLeaderError: (replica: Replica) => this.notLeader(replica),
+      notLeaderError: (replica: Replica) => this.notLeaderError(replica),
       reportException,
     };
     const reads = this.#reads.get(id) ?? new ReadHandler(this.node(id), host);
@@ -155,7 +155,7 @@ export class GroupsWorld {
     return replica;
   }
 
-  notLeader(replica: Replica): ConcordError {
+  notLeaderError(replica: Replica): ConcordError {
     const { leader } = replica.raft;
     return leader === ''
       ? new ConcordError('NO_LEADER')
@@ -163,103 +163,103 @@ export class GroupsWorld {
   }
 
   /** Lets time pass. */
-  pass(ms: number): void {
+  advance(ms: number): void {
     for (const end = this.now + ms; this.now < end; ) {
       this.now += STEP_MS;
       for (const groups of this.nodes.values()) groups.multiRaft.tick(this.now);
-      this.turn();
+      this.runUntilIdle();
     }
   }
 
   /** Time passes in which no node runs: they stood still. */
-  standStill(ms: number): void {
+  pauseAll(ms: number): void {
     this.now += ms;
     for (const groups of this.nodes.values()) groups.multiRaft.tick(this.now);
-    this.turn();
+    this.runUntilIdle();
   }
 
   /** Lets time pass until the condition holds. */
-  until(condition: () => boolean, limit_ms = ELECTION_MS_MAX): void {
-    for (const end = this.now + limit_ms; !condition(); this.pass(STEP_MS))
+  runUntil(condition: () => boolean, limit_ms = ELECTION_MS_MAX): void {
+    for (const end = this.now + limit_ms; !condition(); this.advance(STEP_MS))
       if (this.now >= end) throw new Error(`condition not met within ${limit_ms} ms: ${condition}`);
   }
 
   /** Makes `id` the leader of a group, settled. */
-  lead(id: string, group: string): void {
-    const leads = (one: string) => this.replica(one, group).raft.isEstablishedLeader;
-    this.until(() => [...this.nodes.keys()].some(leads));
-    const leader = [...this.nodes.keys()].find(leads) ?? '';
+  makeLeader(id: string, group: string): void {
+    const isLeader = (node: string) => this.replica(node, group).raft.isEstablishedLeader;
+    this.runUntil(() => [...this.nodes.keys()].some(isLeader));
+    const leader = [...this.nodes.keys()].find(isLeader) ?? '';
     if (leader !== id) this.replica(leader, group).raft.transferLeadership(id, this.now);
-    this.until(() => leads(id));
+    this.runUntil(() => isLeader(id));
   }
 
   /** Who waits for what is proposed now. */
-  waiter(client: Client, correlation: number, session: number): CommandWaiter {
+  createWaiter(client: Client, correlation: number, session: number): CommandWaiter {
     const reject = (error: ConcordError) => sendFailure(client, correlation, error);
     return { client, correlation, session, operation: 0, arrivedAt: this.now, reject };
   }
 
   /** Opens a session and returns its id. */
-  open(id: string, ttl_ms = 10_000, name = 'test'): number {
-    const client = new Listener();
-    this.#open(id, ttl_ms, client, 1, name);
-    this.turn();
-    return client.said[1] as number;
+  openSession(id: string, ttl_ms = 10_000, name = 'test'): number {
+    const client = new RecordingClient();
+    this.#openSession(id, ttl_ms, client, 1, name);
+    this.runUntilIdle();
+    return client.outcomes[1] as number;
   }
 
   /** Opens many sessions at once. */
-  openMany(id: string, count: number, ttl_ms = 10_000): number[] {
-    const client = new Listener();
-    for (let i = 0; i < count; i++) this.#open(id, ttl_ms, client, i);
-    this.turn();
-    return client.answers.map((message) => decode((message as MessageOf<'reply'>).result) as number);
+  openSessions(id: string, count: number, ttl_ms = 10_000): number[] {
+    const client = new RecordingClient();
+    for (let i = 0; i < count; i++) this.#openSession(id, ttl_ms, client, i);
+    this.runUntilIdle();
+    return client.responses.map((message) => decode((message as MessageOf<'reply'>).result) as number);
   }
 
-  #open(id: string, ttl_ms: number, client: Client, correlation: number, name = 'test'): void {
-    const entry = encodeCommandEntry(envelopeOf('c', 0, 0, 'session.open', [name, ttl_ms]));
-    this.replica(id, 'c').propose(toProposal(entry), this.waiter(client, correlation, 0));
+  #openSession(id: string, ttl_ms: number, client: Client, correlation: number, name = 'test'): void {
+    const entry = encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', [name, ttl_ms]));
+    this.replica(id, 'c').propose(toProposal(entry), this.createWaiter(client, correlation, 0));
   }
 
   /** Everything that can happen now happens. */
-  turn(): void {
-    for (let moved = true; moved; ) {
-      moved = false;
-      this.onTurn();
-      for (const [id, groups] of this.nodes) if (this.#turnOf(id, groups)) moved = true;
+  runUntilIdle(): void {
+    for (let hasProgress = true; hasProgress; ) {
+      hasProgress = false;
+      this.onIteration();
+      for (const [id, groups] of this.nodes) if (this.#runIteration(id, groups)) hasProgress = true;
       const tasks = this.#tasks;
       this.#tasks = [];
-      if (tasks.length > 0) moved = true;
+      if (tasks.length > 0) hasProgress = true;
       for (const task of tasks) task();
     }
   }
 
-  #turnOf(id: string, groups: Groups): boolean {
+  #runIteration(id: string, groups: Groups): boolean {
     groups.propose(this.now);
     const { messages, changes } = groups.takeOutput();
     for (const { to, message } of messages) this.#tasks.push(() => this.#deliver(id, to, message));
-    let moved = groups.apply() || changes.length > 0;
+    let hasProgress = groups.apply() || changes.length > 0;
     for (const group of groups.multiRaft.groups.values()) {
       if (this.stalled.has(`${id}/${group.id}`)) continue;
       const save = group.takeWrite(this.now);
       if (save === null) continue;
       for (const run of save.batches as EntryBatch[]) run.location = run.bytes;
       group.onWriteDurable(save.sequence, this.now);
-      moved = true;
+      hasProgress = true;
     }
-    return moved;
+    return hasProgress;
   }
 
   #deliver(from: string, to: string, message: PeerMessage): void {
-    const hears = (group: string) => !this.unreached.has(`${to}/${group}`);
-    let heard = message;
+    const isReachable = (group: string) => !this.unreachable.has(`${to}/${group}`);
+    let delivered = message;
     // A group that was not heard does not follow.
-    const missed = [...this.unreached].flatMap((one): [string, number][] =>
-      one.startsWith(`${from}/`) ? [[one.slice(from.length + 1), 0]] : [],
+    const missed = [...this.unreachable].flatMap((replica): [string, number][] =>
+      replica.startsWith(`${from}/`) ? [[replica.slice(from.length + 1), 0]] : [],
     );
-    if (message.kind === 'heartbeat_reply') heard = { ...message, strays: [...message.strays, ...missed] };
+    if (message.kind === 'heartbeat_reply') delivered = { ...message, strays: [...message.strays, ...missed] };
     else if (message.kind === 'heartbeat')
-      heard = { ...message, groups: message.groups.filter(([group]) => hears(group)) };
-    else if (!hears(message.group)) return;
-    this.node(to).multiRaft.receive(from, heard, this.now);
+      delivered = { ...message, groups: message.groups.filter(([group]) => isReachable(group)) };
+    else if (!isReachable(message.group)) return;
+    this.node(to).multiRaft.receive(from, delivered, this.now);
   }
 }

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { describe, it } from 'mocha';
 import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 
-const BLOCK = 64;
+const BLOCK_BYTES = 64;
 
 describe('resumable SHA-256', () => {
   it('matches the standard SHA-256 digest regardless of how often its state is saved and restored', () => {
@@ -14,17 +14,17 @@ describe('resumable SHA-256', () => {
         fc.array(fc.integer({ min: 0, max: 5 }), { maxLength: 5 }),
         fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 5 }),
         (blocks, rest) => {
-          const bytes = Buffer.concat([...blocks.map((n, i) => Buffer.alloc(n * BLOCK, i + 1)), ...rest]);
+          const bytes = Buffer.concat([...blocks.map((n, i) => Buffer.alloc(n * BLOCK_BYTES, i + 1)), ...rest]);
           let hash = new ResumableSha256();
           let length = 0;
           for (const [i, n] of blocks.entries()) {
             hash = new ResumableSha256(hash.state, length);
-            hash.add(Buffer.alloc(n * BLOCK, i + 1));
-            length += n * BLOCK;
+            hash.add(Buffer.alloc(n * BLOCK_BYTES, i + 1));
+            length += n * BLOCK_BYTES;
           }
-          for (const more of rest) {
+          for (const piece of rest) {
             hash = hash.copy();
-            hash.add(Buffer.from(more));
+            hash.add(Buffer.from(piece));
             hash.digest();
           }
           expect(hash.digest()).to.deep.equal(createHash('sha256').update(bytes).digest());

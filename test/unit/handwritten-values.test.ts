@@ -34,14 +34,14 @@ describe('fast-path value encoding', () => {
   });
 
   it('either declines arbitrary input or decodes it like the general codec', () => {
-    const other = fc.oneof(
+    const arbitraryBytes = fc.oneof(
       fc.uint8Array({ maxLength: 12 }).map((bytes) => Buffer.from(bytes)),
       fc.uint8Array({ maxLength: 8 }).map((bytes) => Buffer.from([0x91, ...bytes])),
       anyValue.map((value) => encode(value)),
     );
     fc.assert(
-      fc.property(other, (bytes) => {
-        const general = (): unknown => {
+      fc.property(arbitraryBytes, (bytes) => {
+        const decodeWithCodec = (): unknown => {
           try {
             return decode(bytes);
           } catch {
@@ -49,9 +49,9 @@ describe('fast-path value encoding', () => {
           }
         };
         const number = readInteger(bytes);
-        if (number !== undefined) expect(number).to.deep.equal(general());
+        if (number !== undefined) expect(number).to.deep.equal(decodeWithCodec());
         const body = readBytes(bytes);
-        if (body !== undefined) expect(body).to.deep.equal(general());
+        if (body !== undefined) expect(body).to.deep.equal(decodeWithCodec());
       }),
       { numRuns: 2000 },
     );

@@ -2,14 +2,14 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { createHashRing, nodesAfter, ringPositionOf } from '../../node/shards/ring.js';
-import { NINE, someNodes } from './placed.js';
+import { anyNodes, NINE_NODES } from './placed.js';
 
 const keys = Array.from({ length: 2000 }, (_, i) => `key ${i}`);
 
 describe('hash ring', () => {
   it('lists every node once for any key, regardless of the order in which the nodes were added', () => {
     fc.assert(
-      fc.property(someNodes, fc.string(), (nodes, key) => {
+      fc.property(anyNodes, fc.string(), (nodes, key) => {
         const order = nodesAfter(createHashRing(nodes), key);
         expect(order.toSorted()).to.deep.equal(nodes.toSorted());
         expect(nodesAfter(createHashRing([...nodes, ...nodes].toSorted()), key)).to.deep.equal(order);
@@ -18,8 +18,8 @@ describe('hash ring', () => {
   });
 
   it("starts with the node at the key's position, and breaks ties by node name", () => {
-    const ring = createHashRing(NINE);
-    for (const node of NINE) expect(nodesAfter(ring, `${node}#0`)[0]).to.equal(node);
+    const ring = createHashRing(NINE_NODES);
+    for (const node of NINE_NODES) expect(nodesAfter(ring, `${node}#0`)[0]).to.equal(node);
     for (const nodes of [
       ['austin8', 'saturn36'],
       ['saturn36', 'austin8'],
@@ -31,19 +31,19 @@ describe('hash ring', () => {
 
   it('preserves the order of the remaining nodes when a node is removed', () => {
     fc.assert(
-      fc.property(someNodes, fc.constantFrom(...NINE), fc.string(), (nodes, lost, key) => {
-        const left = nodes.filter((node) => node !== lost);
-        expect(nodesAfter(createHashRing(left), key)).to.deep.equal(
-          nodesAfter(createHashRing(nodes), key).filter((node) => node !== lost),
+      fc.property(anyNodes, fc.constantFrom(...NINE_NODES), fc.string(), (nodes, removed, key) => {
+        const remaining = nodes.filter((node) => node !== removed);
+        expect(nodesAfter(createHashRing(remaining), key)).to.deep.equal(
+          nodesAfter(createHashRing(nodes), key).filter((node) => node !== removed),
         );
       }),
     );
   });
 
   it('assigns each of nine nodes an equal share of the keys, within 25 %', () => {
-    const ring = createHashRing(NINE);
+    const ring = createHashRing(NINE_NODES);
     const first = keys.map((key) => nodesAfter(ring, key)[0]);
-    for (const node of NINE)
+    for (const node of NINE_NODES)
       expect(first.filter((other) => other === node).length).to.be.within(
         (0.75 * keys.length) / 9,
         (1.25 * keys.length) / 9,

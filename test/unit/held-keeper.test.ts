@@ -5,10 +5,10 @@ import { ReconnectingSupervisor } from '../../tui/cluster/held-keeper.js';
 import type { AttachedSupervisor, LocalNode, NodeAction } from '../../tui/cluster/types.js';
 
 /** A keeper of one node that ends when a test says so. */
-class MortalKeeper implements AttachedSupervisor {
+class FakeSupervisor implements AttachedSupervisor {
   readonly cluster = 'local';
   isDisconnected = false;
-  left = false;
+  hasLeft = false;
   readonly isLastAttached = true;
   nodes: readonly LocalNode[];
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
@@ -30,7 +30,7 @@ class MortalKeeper implements AttachedSupervisor {
   }
 
   async detach(): Promise<void> {
-    this.left = true;
+    this.hasLeft = true;
   }
 
   die(): void {
@@ -41,17 +41,21 @@ class MortalKeeper implements AttachedSupervisor {
 }
 
 describe('CLI after its supervisor exits', () => {
-  const never = async () => {
+  const failIfStarted = async () => {
     throw new Error('unexpected attempt to start a supervisor');
   };
 
   it('attaches to the next supervisor automatically and reports its nodes', async () => {
-    const [first, second] = [new MortalKeeper(1), new MortalKeeper(2)];
-    let successor: MortalKeeper | null = null;
-    const held = new ReconnectingSupervisor(first, { findRunning: async () => successor, findOrStart: never }, 1);
+    const [first, second] = [new FakeSupervisor(1), new FakeSupervisor(2)];
+    let successor: FakeSupervisor | null = null;
+    const supervisor = new ReconnectingSupervisor(
+      first,
+      { findRunning: async () => successor, findOrStart: failIfStarted },
+      1,
+    );
     const pids: (number | null)[] = [];
     const seen = new Promise<void>((resolve) => {
-      held.watch(([node]) => {
+      supervisor.watch(([node]) => {
         pids.push(node?.pid ?? null);
         if (node?.pid === 2) resolve();
       });
@@ -60,17 +64,20 @@ describe('CLI after its supervisor exits', () => {
     successor = second;
     await seen;
     expect(pids).to.deep.equal([null, 2]);
-    expect(await held.control('kill', 'n1')).to.include({ pid: 2, reason: 'kill' });
-    await held.detach();
-    expect(second.left).to.equal(true);
+    expect(await supervisor.control('kill', 'n1')).to.include({ pid: 2, reason: 'kill' });
+    await supervisor.detach();
+    expect(second.hasLeft).to.equal(true);
   });
 
   it('starts a new supervisor for the `start` command, but not for other commands', async () => {
-    const [first, second] = [new MortalKeeper(1), new MortalKeeper(2)];
-    const held = new ReconnectingSupervisor(first, { findRunning: async () => null, findOrStart: async () => second });
+    const [first, second] = [new FakeSupervisor(1), new FakeSupervisor(2)];
+    const supervisor = new ReconnectingSupervisor(first, {
+      findRunning: async () => null,
+      findOrStart: async () => second,
+    });
     first.die();
-    const refused = await held.control('kill', 'n1').catch((error: unknown) => error);
-    expect(refused).to.have.property('code', 'NO_KEEPER');
-    expect(await held.control('start', 'n1')).to.include({ pid: 2, reason: 'start' });
+    const rejection = await supervisor.control('kill', 'n1').catch((error: unknown) => error);
+    expect(rejection).to.have.property('code', 'NO_KEEPER');
+    expect(await supervisor.control('start', 'n1')).to.include({ pid: 2, reason: 'start' });
   });
 });

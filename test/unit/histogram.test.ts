@@ -14,54 +14,54 @@ const values = fc.array(
   { minLength: 1, maxLength: 300 },
 );
 
-function filled(all: readonly number[]): Histogram {
+function histogramOf(samples: readonly number[]): Histogram {
   const histogram = new Histogram();
-  for (const value of all) histogram.record(value);
+  for (const value of samples) histogram.record(value);
   return histogram;
 }
 
 /** The least value that a fraction `q` of all, and at least one, does not exceed. */
-function exact(all: readonly number[], q: number): number {
-  const sorted = [...all].sort((a, b) => a - b);
+function exactQuantile(samples: readonly number[], q: number): number {
+  const sorted = [...samples].sort((a, b) => a - b);
   return sorted[Math.max(1, Math.ceil(q * sorted.length)) - 1] ?? 0;
 }
 
 describe('histogram', () => {
   it('never underestimates a quantile, and overestimates it by at most 12.5 % or 1', () => {
     fc.assert(
-      fc.property(values, fc.double({ min: 0, max: 1, noNaN: true }), (all, q) => {
-        const told = filled(all).quantile(q);
-        const truth = exact(all, q);
-        expect(told)
-          .to.be.at.least(truth)
-          .and.at.most(Math.max(truth * 1.125, truth + 1));
+      fc.property(values, fc.double({ min: 0, max: 1, noNaN: true }), (samples, q) => {
+        const estimate = histogramOf(samples).quantile(q);
+        const expected = exactQuantile(samples, q);
+        expect(estimate)
+          .to.be.at.least(expected)
+          .and.at.most(Math.max(expected * 1.125, expected + 1));
       }),
     );
   });
 
   it('reports the exact maximum, count and sum', () => {
     fc.assert(
-      fc.property(values, (all) => {
-        const histogram = filled(all);
-        expect(histogram.quantile(1)).to.equal(Math.max(...all));
-        expect(histogram.count).to.equal(all.length);
-        expect(histogram.sum).to.equal(all.reduce((sum, value) => sum + value, 0));
+      fc.property(values, (samples) => {
+        const histogram = histogramOf(samples);
+        expect(histogram.quantile(1)).to.equal(Math.max(...samples));
+        expect(histogram.count).to.equal(samples.length);
+        expect(histogram.sum).to.equal(samples.reduce((sum, value) => sum + value, 0));
       }),
     );
   });
 
   it("counts in each bucket exactly the values up to the bucket's bound", () => {
     fc.assert(
-      fc.property(values, (all) => {
-        for (const [bound, count] of filled(all).buckets())
-          expect(count, `${bound}`).to.equal(all.filter((value) => value <= bound).length);
+      fc.property(values, (samples) => {
+        for (const [bound, count] of histogramOf(samples).buckets())
+          expect(count, `${bound}`).to.equal(samples.filter((value) => value <= bound).length);
       }),
     );
   });
 
   it('has fixed bucket bounds that ascend to Infinity', () => {
     const bounds = (histogram: Histogram) => histogram.buckets().map(([bound]) => bound);
-    expect(bounds(filled([7, 1e6]))).to.deep.equal(bounds(new Histogram()));
+    expect(bounds(histogramOf([7, 1e6]))).to.deep.equal(bounds(new Histogram()));
     expect(bounds(new Histogram())).to.deep.equal([...Array.from({ length: 16 }, (_, i) => 4 ** i), Infinity]);
   });
 
@@ -72,9 +72,9 @@ describe('histogram', () => {
   });
 
   it('clamps negative and oversized values, and rounds fractions up', () => {
-    expect(filled([-5]).quantile(1)).to.equal(0);
-    expect(filled([2 ** 40, Number.POSITIVE_INFINITY]).quantile(0.5)).to.equal(2 ** 32 - 1);
-    expect(filled([2.1]).quantile(1)).to.equal(3);
+    expect(histogramOf([-5]).quantile(1)).to.equal(0);
+    expect(histogramOf([2 ** 40, Number.POSITIVE_INFINITY]).quantile(0.5)).to.equal(2 ** 32 - 1);
+    expect(histogramOf([2.1]).quantile(1)).to.equal(3);
   });
 
   it('records durations in milliseconds and reports them in seconds', () => {

@@ -6,14 +6,14 @@ import { expect } from 'chai';
 import { HISTORY_LINES_MAX, openHistory } from '../../tui/session/history-file.js';
 
 describe('command history file', () => {
-  let folder: string;
+  let directory: string;
   beforeEach(async () => {
-    folder = await mkdtemp(join(tmpdir(), 'concord-history-'));
+    directory = await mkdtemp(join(tmpdir(), 'concord-history-'));
   });
-  afterEach(() => rm(folder, { recursive: true }));
+  afterEach(() => rm(directory, { recursive: true }));
 
   /** The lines of the file once `last` is among them. */
-  async function linesUntil(file: string, last: string): Promise<string[]> {
+  async function waitForLastLine(file: string, last: string): Promise<string[]> {
     for (;;) {
       const lines = (await readFile(file, 'utf8').catch(() => '')).trimEnd().split('\n');
       if (lines.at(-1) === last) return lines;
@@ -22,21 +22,21 @@ describe('command history file', () => {
   }
 
   it('saves commands in input order for the next session', async () => {
-    const file = join(folder, 'data', '.history');
+    const file = join(directory, 'data', '.history');
     const history = openHistory(file);
     expect(await history.load()).to.deep.equal([]);
     for (const line of ['enqueue(5)', 'size', 'dequeue']) history.add(line);
-    await linesUntil(file, 'dequeue');
+    await waitForLastLine(file, 'dequeue');
     expect(await openHistory(file).load()).to.deep.equal(['enqueue(5)', 'size', 'dequeue']);
     expect((await stat(file)).mode & 0o777).to.equal(0o600);
   });
 
   it('truncates the file to the newest commands at the size limit', async () => {
-    const file = join(folder, '.history');
+    const file = join(directory, '.history');
     const history = openHistory(file);
     const count = 2 * HISTORY_LINES_MAX + 1;
     for (let i = 1; i <= count; i++) history.add(`size ${i}`);
-    const lines = await linesUntil(file, `size ${count}`);
+    const lines = await waitForLastLine(file, `size ${count}`);
     expect(lines).to.have.length(HISTORY_LINES_MAX + 1);
     expect(lines[0]).to.equal(`size ${count - HISTORY_LINES_MAX}`);
     expect((await stat(file)).mode & 0o777).to.equal(0o600);
@@ -44,11 +44,11 @@ describe('command history file', () => {
   });
 
   it('loads an empty history without failing if the path is unusable or null', async () => {
-    const nowhere = openHistory(join(folder, 'x'.repeat(300)));
-    nowhere.add('size');
-    expect(await nowhere.load()).to.deep.equal([]);
-    const none = openHistory(null);
-    none.add('size');
-    expect(await none.load()).to.deep.equal([]);
+    const unwritable = openHistory(join(directory, 'x'.repeat(300)));
+    unwritable.add('size');
+    expect(await unwritable.load()).to.deep.equal([]);
+    const withoutFile = openHistory(null);
+    withoutFile.add('size');
+    expect(await withoutFile.load()).to.deep.equal([]);
   });
 });

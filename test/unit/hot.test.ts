@@ -7,31 +7,33 @@ import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Message, messageFromArray } from '../../protocol/messages.js';
 import { addMessage, decodeFast, decodeInPlace, decodeMessage, encodeMessage } from '../../protocol/wire.js';
-import { someMessage } from './values.js';
+import { arbitraryMessage } from './values.js';
 
-const LENGTHS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
+const BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
 const INTEGERS = [0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1];
-const LARGE = [...INTEGERS, 2 ** 32, Number.MAX_SAFE_INTEGER];
+const LARGE_INTEGERS = [...INTEGERS, 2 ** 32, Number.MAX_SAFE_INTEGER];
 const GROUPS = ['', 's0', 'x'.repeat(16), 'é'.repeat(16), '€'.repeat(16)];
-const LISTS = [15, 16, LIMITS.runs_per_append_max].map((length) => new Array<Buffer>(length).fill(Buffer.from('run')));
+const BATCH_LISTS = [15, 16, LIMITS.runs_per_append_max].map((length) =>
+  new Array<Buffer>(length).fill(Buffer.from('run')),
+);
 
-const someHot: fc.Arbitrary<Message> = fc.oneof(
-  someMessage('command'),
-  someMessage('read'),
-  someMessage('reply'),
-  someMessage('cache_read'),
-  someMessage('append'),
-  someMessage('append_reply'),
-  someMessage('chunk_write'),
+const fastPathMessage: fc.Arbitrary<Message> = fc.oneof(
+  arbitraryMessage('command'),
+  arbitraryMessage('read'),
+  arbitraryMessage('reply'),
+  arbitraryMessage('cache_read'),
+  arbitraryMessage('append'),
+  arbitraryMessage('append_reply'),
+  arbitraryMessage('chunk_write'),
   fc.record({
     kind: fc.constant('answer' as const),
     correlation: fc.constantFrom(...INTEGERS),
-    value: fc.constantFrom(...LENGTHS),
+    value: fc.constantFrom(...BUFFERS),
   }),
   fc.record({
     kind: fc.constant('command' as const),
     correlation: fc.constantFrom(...INTEGERS),
-    envelope: fc.constantFrom(...LENGTHS),
+    envelope: fc.constantFrom(...BUFFERS),
   }),
   fc.record({
     kind: fc.constant('read' as const),
@@ -41,34 +43,34 @@ const someHot: fc.Arbitrary<Message> = fc.oneof(
     name: fc.constantFrom('', 'jobs', '€'.repeat(LIMITS.name_length_max)),
     fence: fc.constantFrom('', 'lock:7'),
     operation: fc.constantFrom(...INTEGERS),
-    body: fc.constantFrom(...LENGTHS),
+    body: fc.constantFrom(...BUFFERS),
   }),
   fc.record({
     kind: fc.constant('reply' as const),
     correlation: fc.constantFrom(...INTEGERS),
     group: fc.constantFrom(...GROUPS),
-    term: fc.constantFrom(...LARGE),
-    index: fc.constantFrom(...LARGE),
+    term: fc.constantFrom(...LARGE_INTEGERS),
+    index: fc.constantFrom(...LARGE_INTEGERS),
     ok: fc.boolean(),
-    result: fc.constantFrom(...LENGTHS),
+    result: fc.constantFrom(...BUFFERS),
   }),
   fc.record({
     kind: fc.constant('append' as const),
     group: fc.constantFrom(...GROUPS),
-    term: fc.constantFrom(...LARGE),
-    previousIndex: fc.constantFrom(...LARGE),
-    previousTerm: fc.constantFrom(...LARGE),
-    commit: fc.constantFrom(...LARGE),
-    runs: fc.oneof(fc.array(fc.constantFrom(...LENGTHS), { maxLength: 3 }), fc.constantFrom(...LISTS)),
+    term: fc.constantFrom(...LARGE_INTEGERS),
+    previousIndex: fc.constantFrom(...LARGE_INTEGERS),
+    previousTerm: fc.constantFrom(...LARGE_INTEGERS),
+    commit: fc.constantFrom(...LARGE_INTEGERS),
+    runs: fc.oneof(fc.array(fc.constantFrom(...BUFFERS), { maxLength: 3 }), fc.constantFrom(...BATCH_LISTS)),
   }),
   fc.record({
     kind: fc.constant('append_reply' as const),
     group: fc.constantFrom(...GROUPS),
-    term: fc.constantFrom(...LARGE),
+    term: fc.constantFrom(...LARGE_INTEGERS),
     rejected: fc.boolean(),
-    match: fc.constantFrom(...LARGE),
-    hintIndex: fc.constantFrom(...LARGE),
-    hintTerm: fc.constantFrom(...LARGE),
+    match: fc.constantFrom(...LARGE_INTEGERS),
+    hintIndex: fc.constantFrom(...LARGE_INTEGERS),
+    hintTerm: fc.constantFrom(...LARGE_INTEGERS),
     repairing: fc.boolean(),
   }),
 );
@@ -83,7 +85,7 @@ function bodiesOf(writer: FrameWriter): Buffer[] {
 }
 
 /** What the general way makes of the bytes. */
-function readSlowly(bytes: Buffer): Message | undefined {
+function decodeWithCodec(bytes: Buffer): Message | undefined {
   try {
     return messageFromArray(decode(bytes));
   } catch {
@@ -94,7 +96,7 @@ function readSlowly(bytes: Buffer): Message | undefined {
 describe('fast-path message encoding', () => {
   it('writes the same bytes as the general codec', () => {
     fc.assert(
-      fc.property(fc.array(someHot, { minLength: 1, maxLength: 5 }), (messages) => {
+      fc.property(fc.array(fastPathMessage, { minLength: 1, maxLength: 5 }), (messages) => {
         const writer = new FrameWriter();
         for (const message of messages) addMessage(writer, message);
         const expected = messages.map((message) => Buffer.from(encodeMessage(message)));
@@ -105,24 +107,24 @@ describe('fast-path message encoding', () => {
 
   it('decodes the same messages as the general codec', () => {
     fc.assert(
-      fc.property(someHot, (message) => {
+      fc.property(fastPathMessage, (message) => {
         const bytes = Buffer.from(encodeMessage(message));
         expect(decodeFast(bytes)).to.deep.equal(message);
-        expect(decodeMessage(bytes)).to.deep.equal(readSlowly(bytes));
+        expect(decodeMessage(bytes)).to.deep.equal(decodeWithCodec(bytes));
       }),
     );
   });
 
   it('decodes a message in place inside a larger buffer if the message has no binary fields', () => {
     fc.assert(
-      fc.property(someHot, fc.uint8Array({ maxLength: 20 }), (message, around) => {
+      fc.property(fastPathMessage, fc.uint8Array({ maxLength: 20 }), (message, padding) => {
         const body = encodeMessage(message);
-        const bytes = Buffer.concat([around, body, around]);
+        const bytes = Buffer.concat([padding, body, padding]);
         const plain = message.kind === 'cache_read' || message.kind === 'append_reply' ? message : undefined;
-        expect(decodeInPlace(bytes, around.length, around.length + body.length)).to.deep.equal(plain);
+        expect(decodeInPlace(bytes, padding.length, padding.length + body.length)).to.deep.equal(plain);
         // Bytes behind the end are none of its own.
         if (body.length > 1)
-          expect(decodeInPlace(bytes, around.length, around.length + body.length - 1)).to.equal(undefined);
+          expect(decodeInPlace(bytes, padding.length, padding.length + body.length - 1)).to.equal(undefined);
       }),
     );
   });
@@ -130,12 +132,15 @@ describe('fast-path message encoding', () => {
   it('leaves malformed messages and other message kinds to the general codec', () => {
     const change = fc.tuple(fc.nat(40), fc.nat(255), fc.integer({ min: -3, max: 3 }));
     fc.assert(
-      fc.property(someHot, change, (message, [at, byte, longer]) => {
-        const whole = Buffer.from(encodeMessage(message));
-        const bytes = Buffer.concat([whole, Buffer.alloc(3, byte)]).subarray(0, Math.max(0, whole.length + longer));
+      fc.property(fastPathMessage, change, (message, [at, byte, lengthDelta]) => {
+        const original = Buffer.from(encodeMessage(message));
+        const bytes = Buffer.concat([original, Buffer.alloc(3, byte)]).subarray(
+          0,
+          Math.max(0, original.length + lengthDelta),
+        );
         bytes[at % Math.max(1, bytes.length)] = byte;
-        const quick = decodeFast(bytes);
-        if (quick !== undefined) expect(quick).to.deep.equal(readSlowly(bytes));
+        const fastResult = decodeFast(bytes);
+        if (fastResult !== undefined) expect(fastResult).to.deep.equal(decodeWithCodec(bytes));
       }),
       { numRuns: 2000 },
     );

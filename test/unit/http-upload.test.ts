@@ -9,13 +9,13 @@ describe('HTTP request body as a file source', () => {
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   let server: Server;
   /** What the server does with an upload: its status. */
-  let take: (source: Awaited<ReturnType<typeof openSource>>) => Promise<number>;
+  let handleUpload: (source: Awaited<ReturnType<typeof openSource>>) => Promise<number>;
   let connections = 0;
 
   before(async () => {
     server = createServer(async (upload, response) => {
       const source = await openSource(upload);
-      response.statusCode = await take(source).catch(() => 500);
+      response.statusCode = await handleUpload(source).catch(() => 500);
       source.close();
       response.end('told');
     });
@@ -31,28 +31,28 @@ describe('HTTP request body as a file source', () => {
 
   async function send(bytes: number): Promise<number | undefined> {
     const { port } = server.address() as AddressInfo;
-    const sent = request({ port, host: '127.0.0.1', method: 'PUT', agent });
-    sent.end(Buffer.alloc(bytes, 7));
-    const [response] = await once(sent, 'response');
+    const outgoing = request({ port, host: '127.0.0.1', method: 'PUT', agent });
+    outgoing.end(Buffer.alloc(bytes, 7));
+    const [response] = await once(outgoing, 'response');
     response.resume();
     await once(response, 'end');
     return response.statusCode;
   }
 
   it('lets the server respond after reading all, part or none of the body', async () => {
-    const all = async ({ pieces }: Awaited<ReturnType<typeof openSource>>) => {
+    const readAll = async ({ pieces }: Awaited<ReturnType<typeof openSource>>) => {
       let length = 0;
       for await (const piece of pieces) length += (piece as Buffer).length;
       return length === 3_000_000 ? 201 : 500;
     };
-    const some = async ({ pieces }: Awaited<ReturnType<typeof openSource>>) => {
+    const readPart = async ({ pieces }: Awaited<ReturnType<typeof openSource>>) => {
       const { first, remaining } = await readFirstChunk(pieces);
       await remaining[Symbol.asyncIterator]().return?.();
       return first.length > 0 ? 413 : 500;
     };
     const statuses: unknown[] = [];
-    for (const one of [all, some, async () => 409, all]) {
-      take = one;
+    for (const handler of [readAll, readPart, async () => 409, readAll]) {
+      handleUpload = handler;
       statuses.push(await send(3_000_000));
     }
     expect(statuses).to.deep.equal([201, 413, 409, 201]);

@@ -89,7 +89,7 @@ describe('HTTP endpoints of a node', () => {
   let unready: string | null;
   let failures: unknown[];
   let server: ReturnType<typeof serveHttp>;
-  const ask = async (path: string, method = 'GET') => {
+  const fetchText = async (path: string, method = 'GET') => {
     const response = await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`, { method });
     return `${response.status} ${await response.text()}`;
   };
@@ -110,12 +110,12 @@ describe('HTTP endpoints of a node', () => {
   });
 
   it('serves metrics, liveness and readiness', async () => {
-    expect(await ask('/metrics')).to.match(/^200 # HELP concord_up .*\n.*\nconcord_up 1\n$/);
-    expect(await ask('/healthz')).to.equal('200 ok\n');
-    expect(await ask('/readyz')).to.equal('200 ok\n');
+    expect(await fetchText('/metrics')).to.match(/^200 # HELP concord_up .*\n.*\nconcord_up 1\n$/);
+    expect(await fetchText('/healthz')).to.equal('200 ok\n');
+    expect(await fetchText('/readyz')).to.equal('200 ok\n');
     unready = 'the node is catching up in Raft group c';
-    expect(await ask('/readyz?verbose')).to.equal('503 not ready: the node is catching up in Raft group c\n');
-    expect(await ask('/healthz'), 'a restart would not help, so the node counts as live').to.equal('200 ok\n');
+    expect(await fetchText('/readyz?verbose')).to.equal('503 not ready: the node is catching up in Raft group c\n');
+    expect(await fetchText('/healthz'), 'a restart would not help, so the node counts as live').to.equal('200 ok\n');
   });
 
   it('fails only the scrape if reading a metric throws', async () => {
@@ -125,21 +125,21 @@ describe('HTTP endpoints of a node', () => {
       throw bug;
     });
     node = node && { ...node, metrics };
-    expect(await ask('/metrics')).to.match(/^500 INTERNAL/);
+    expect(await fetchText('/metrics')).to.match(/^500 INTERNAL/);
     expect(failures).to.deep.equal([bug]);
-    expect(await ask('/healthz')).to.equal('200 ok\n');
+    expect(await fetchText('/healthz')).to.equal('200 ok\n');
   });
 
   it('responds while the node is still starting', async () => {
     node = null;
-    expect(await ask('/healthz')).to.equal('200 ok\n');
-    expect(await ask('/readyz')).to.match(/^503 .*starting/);
-    expect(await ask('/metrics')).to.match(/^503 .*starting/);
+    expect(await fetchText('/healthz')).to.equal('200 ok\n');
+    expect(await fetchText('/readyz')).to.match(/^503 .*starting/);
+    expect(await fetchText('/metrics')).to.match(/^503 .*starting/);
   });
 
   it('rejects unknown paths and POST requests, but accepts HEAD', async () => {
-    expect(await ask('/')).to.match(/^404 /);
-    expect(await ask('/metrics', 'POST')).to.match(/^405 /);
-    expect(await ask('/metrics', 'HEAD')).to.equal('200 ');
+    expect(await fetchText('/')).to.match(/^404 /);
+    expect(await fetchText('/metrics', 'POST')).to.match(/^405 /);
+    expect(await fetchText('/metrics', 'HEAD')).to.equal('200 ');
   });
 });

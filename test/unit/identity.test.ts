@@ -5,11 +5,11 @@ import { StorageError } from '../../node/storage/errors.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../../node/storage/identity.js';
 import type { Callback, Environment, FileError, FileSystem } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
-import { seeded, VirtualTime } from './virtual-time.js';
+import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
-const FOLDER = '/data/n1';
-const PATH = `${FOLDER}/identity.json`;
-const world = { random: seeded(7) } as unknown as Environment;
+const DIRECTORY = '/data/n1';
+const PATH = `${DIRECTORY}/identity.json`;
+const env = { random: xorshiftRandom(7) } as unknown as Environment;
 
 const first = newIdentity('demo', 'n1', 'a1');
 const second: Identity = {
@@ -37,17 +37,17 @@ describe('node identity file', () => {
   function mount(empty: SimulatedDisk): void {
     disk = empty;
     files = disk.mount();
-    for (const [folder, above] of [
+    for (const [directory, parent] of [
       ['/data', '/'],
-      [FOLDER, '/data'],
+      [DIRECTORY, '/data'],
     ] as const) {
-      files.makeFolder(folder, () => {});
-      files.syncFolder(above, () => {});
+      files.makeFolder(directory, () => {});
+      files.syncFolder(parent, () => {});
     }
     time.settle();
   }
 
-  function called<T>(call: (done: Callback<T>) => void): T {
+  function runSync<T>(call: (done: Callback<T>) => void): T {
     const outcome: { error?: FileError | null; value?: T } = {};
     call((error, value) => Object.assign(outcome, { error, value }));
     time.settle();
@@ -57,7 +57,7 @@ describe('node identity file', () => {
 
   function write(identity: Identity): FileError | null | undefined {
     let outcome: FileError | null | undefined;
-    writeIdentity(files, FOLDER, identity, (error) => {
+    writeIdentity(files, DIRECTORY, identity, (error) => {
       outcome = error;
     });
     time.settle();
@@ -66,7 +66,7 @@ describe('node identity file', () => {
 
   function read(): Identity | FileError | null | undefined {
     let outcome: Identity | FileError | null | undefined;
-    readIdentity(files, FOLDER, (error, identity) => {
+    readIdentity(files, DIRECTORY, (error, identity) => {
       outcome = error ?? identity;
     });
     time.settle();
@@ -74,13 +74,13 @@ describe('node identity file', () => {
   }
 
   /** Puts any bytes where the identity stands. */
-  function put(text: string): void {
-    files.makeFolder(FOLDER, () => {});
+  function writeRaw(text: string): void {
+    files.makeFolder(DIRECTORY, () => {});
     files.open(PATH, { create: true }, (_, file) => file.write(0, Buffer.from(text), () => {}));
     time.settle();
   }
 
-  function refusal(): StorageError {
+  function readError(): StorageError {
     const outcome = read();
     if (!(outcome instanceof StorageError)) throw new Error(`not rejected: ${JSON.stringify(outcome)}`);
     return outcome;
@@ -96,16 +96,16 @@ describe('node identity file', () => {
     mount(new SimulatedDisk(time));
     const data = '/data/n2';
     const own = () =>
-      called<LoadedIdentity | null>((done) =>
-        loadIdentity({ ...world, files }, { id: 'n2', cluster: 'demo', data }, done),
+      runSync<LoadedIdentity | null>((done) =>
+        loadIdentity({ ...env, files }, { id: 'n2', cluster: 'demo', data }, done),
       );
-    const drawn = own();
-    expect([drawn?.stored, drawn?.identity.starts.length]).to.deep.equal([null, 1]);
-    called((done) => persistIdentity(files, data, drawn as LoadedIdentity, done));
-    disk.crash({ random: seeded(1), fate: 'lost' });
+    const generated = own();
+    expect([generated?.stored, generated?.identity.starts.length]).to.deep.equal([null, 1]);
+    runSync((done) => persistIdentity(files, data, generated as LoadedIdentity, done));
+    disk.crash({ random: xorshiftRandom(1), fate: 'lost' });
     files = disk.mount();
     const found = own();
-    expect(found?.stored).to.deep.equal(drawn?.identity);
+    expect(found?.stored).to.deep.equal(generated?.identity);
     expect(found?.identity.starts, 'each start has its own boot ID').to.have.length(2);
   });
 
@@ -116,7 +116,7 @@ describe('node identity file', () => {
       { id: first.node, cluster: 'other' },
     ]) {
       let failure: unknown;
-      loadIdentity({ ...world, files }, { ...other, data: FOLDER }, (error) => {
+      loadIdentity({ ...env, files }, { ...other, data: DIRECTORY }, (error) => {
         failure = error;
       });
       time.settle();
@@ -146,7 +146,7 @@ describe('node identity file', () => {
     write(second);
     const { starts, met, starts_crc, ...released } = JSON.parse(disk.contents(PATH).toString());
     files.remove(PATH, () => {});
-    put(JSON.stringify(released));
+    writeRaw(JSON.stringify(released));
     expect(read()).to.deep.equal({ ...second, starts: [], met: {} });
   });
 
@@ -163,7 +163,7 @@ describe('node identity file', () => {
 
   it('survives a power failure after the write completes', () => {
     write(second);
-    disk.crash({ random: seeded(1), fate: 'lost' });
+    disk.crash({ random: xorshiftRandom(1), fate: 'lost' });
     files = disk.mount();
     expect(read()).to.deep.equal(second);
   });
@@ -175,7 +175,7 @@ describe('node identity file', () => {
     disk.kill();
     files = disk.mount();
     expect(read()).to.deep.equal(second);
-    disk.crash({ random: seeded(1), fate: 'lost' });
+    disk.crash({ random: xorshiftRandom(1), fate: 'lost' });
     files = disk.mount();
     expect(read()).to.deep.equal(second);
   });
@@ -186,9 +186,9 @@ describe('node identity file', () => {
       for (let steps = 0; steps < 14; steps++) {
         mount(new SimulatedDisk(time));
         write(first);
-        writeIdentity(files, FOLDER, second, () => {});
+        writeIdentity(files, DIRECTORY, second, () => {});
         for (let i = 0; i < steps; i++) time.step();
-        disk.crash({ random: seeded(seed) });
+        disk.crash({ random: xorshiftRandom(seed) });
         time.settle();
         files = disk.mount();
         const found = read();
@@ -207,12 +207,12 @@ describe('node identity file', () => {
   });
 
   it('rejects an unknown format version and suggests a remedy', () => {
-    put(JSON.stringify({ ...first, version: 5 }));
-    expect(refusal().code).to.equal('FORMAT');
-    expect(refusal().message).to.match(/format 5.*Run the version of Concord that wrote it/);
+    writeRaw(JSON.stringify({ ...first, version: 5 }));
+    expect(readError().code).to.equal('FORMAT');
+    expect(readError().message).to.match(/format 5.*Run the version of Concord that wrote it/);
   });
 
-  const garbage: [string, string][] = [
+  const corruptFiles: [string, string][] = [
     ['an empty file', ''],
     ['invalid JSON', '{"version":2,'],
     ['JSON that is not an object', '[1]'],
@@ -223,10 +223,10 @@ describe('node identity file', () => {
     ['members of the wrong type', JSON.stringify({ version: 4, ...first, members: { n1: 7 } })],
     ['an oversized file', `${JSON.stringify({ version: 4, ...first })}${' '.repeat(1 << 17)}`],
   ];
-  for (const [name, text] of garbage)
+  for (const [name, text] of corruptFiles)
     it(`rejects as corrupt: ${name}`, () => {
-      put(text);
-      expect(refusal().code).to.equal('ROT');
-      expect(refusal().path).to.equal(PATH);
+      writeRaw(text);
+      expect(readError().code).to.equal('ROT');
+      expect(readError().path).to.equal(PATH);
     });
 });

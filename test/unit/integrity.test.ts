@@ -70,20 +70,20 @@ describe('list of skipped log entries', () => {
   });
 
   it('evicts the oldest entry of the Raft group with the most entries at the limit, and does not re-add it from a peer', () => {
-    const many = Array.from({ length: SKIPPED_ENTRIES_MAX }, (_, i): SkippedEntry => ['s0', i + 1, 1]);
-    const skipped = new SkippedEntries(many, (_, done) => done());
+    const fullList = Array.from({ length: SKIPPED_ENTRIES_MAX }, (_, i): SkippedEntry => ['s0', i + 1, 1]);
+    const skipped = new SkippedEntries(fullList, (_, done) => done());
     expect(skipped.add([['s1', 1, 1]], () => {})).to.have.length(1);
-    expect(skipped.add(many, () => {})).to.deep.equal([]);
+    expect(skipped.add(fullList, () => {})).to.deep.equal([]);
     expect([skipped.has('s0', 1, 1), skipped.has('s0', 2, 1), skipped.has('s1', 1, 1)]).to.eql([false, true, true]);
   });
 });
 
 describe('exception containment', () => {
   it('contains an exception unless it comes from the disk or from a Raft invariant', () => {
-    const ofDisk = Object.assign(new Error('read failed'), { code: 'EIO' });
-    const ofNode = Object.assign(new RangeError('offset'), { code: 'ERR_OUT_OF_RANGE' });
-    expect([new TypeError(), new BadRow('a row'), ofNode, undefined].every(isContainable)).to.equal(true);
-    expect([ofDisk, new StorageError('ROT', 'base', 0, 'bad'), new InvariantError()].some(isContainable)).to.equal(
+    const diskError = Object.assign(new Error('read failed'), { code: 'EIO' });
+    const runtimeError = Object.assign(new RangeError('offset'), { code: 'ERR_OUT_OF_RANGE' });
+    expect([new TypeError(), new BadRow('a row'), runtimeError, undefined].every(isContainable)).to.equal(true);
+    expect([diskError, new StorageError('ROT', 'base', 0, 'bad'), new InvariantError()].some(isContainable)).to.equal(
       false,
     );
   });

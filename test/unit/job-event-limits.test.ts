@@ -6,16 +6,16 @@ import { createShardMachine } from '../../node/services/machines.js';
 import { QueueService } from '../../node/services/queues/queues.js';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { encode } from '../../protocol/codec.js';
-import { answer, Replica } from './replica.js';
-import { feedRows, rowsOf } from './strict-tables.js';
-import { ANN, P, shard } from './work-shard.js';
+import { responseOf, TestReplica } from './replica.js';
+import { loadRows, rowsOf } from './strict-tables.js';
+import { ANN, createQueueShard, PRODUCER } from './work-shard.js';
 
 const LISTENER = 100;
-type Shard = ReturnType<typeof shard>;
+type Shard = ReturnType<typeof createQueueShard>;
 
-function keeping(limits = {}): Shard {
-  const jobs = shard(limits);
-  jobs.ask(P, 'queue.keep', [3_600_000]);
+function shardWithRetention(limits = {}): Shard {
+  const jobs = createQueueShard(limits);
+  jobs.ask(PRODUCER, 'queue.keep', [3_600_000]);
   return jobs;
 }
 
@@ -29,21 +29,21 @@ function switchRules({ replica }: Shard): void {
 }
 
 /** Completes `count` jobs without a result in one entry. */
-function complete({ ask, run }: Shard, count: number): ApplyResult {
-  ask(P, 'queue.produce', [new Array(count).fill([encode(0), 0, 4, '', 0]), 0]);
-  const taken = ask(ANN, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
-  return run(ANN, 'queue.ack', [taken.map(([id, , delivery]) => [id, delivery] as const), []]);
+function completeJobs({ ask, run }: Shard, count: number): ApplyResult {
+  ask(PRODUCER, 'queue.produce', [new Array(count).fill([encode(0), 0, 4, '', 0]), 0]);
+  const deliveries = ask(ANN, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
+  return run(ANN, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
 }
 
-function finish({ ask, run }: Shard, bytes: number): ApplyResult {
-  const id = ask(P, 'queue.enqueue', [encode(0)]) as number;
+function finishWithResult({ ask, run }: Shard, bytes: number): ApplyResult {
+  const id = ask(PRODUCER, 'queue.enqueue', [encode(0)]) as number;
   ask(ANN, 'queue.consume', [1, 0, 0, false]);
   return run(ANN, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
 }
 
 /** [number of the last event, events missed, events returned] */
-function listen({ ask }: Shard, after: number, most: number): number[] {
-  const [last, missed, events] = ask(LISTENER, 'queue.listen', [after, most, 0]) as [number, number, unknown[]];
+function listen({ ask }: Shard, after: number, limit: number): number[] {
+  const [last, missed, events] = ask(LISTENER, 'queue.listen', [after, limit, 0]) as [number, number, unknown[]];
   return [last, missed, events.length];
 }
 
@@ -52,23 +52,23 @@ function addListeners({ ask }: Shard, count: number): void {
 }
 
 /** How many listeners the given entry answered, and each tick that is due after it. */
-function rounds(replica: Replica, first: ApplyResult): number[] {
+function responsesPerEntry(replica: TestReplica, first: ApplyResult): number[] {
   const counts = [first.settled.length];
-  while (replica.machine.deadline() <= replica.time) counts.push(replica.wait(0).settled.length);
+  while (replica.machine.deadline() <= replica.time) counts.push(replica.advance(0).settled.length);
   return counts;
 }
 
-function rebuilt({ tables, replica }: Shard): Replica {
-  const copy = new Replica(createShardMachine('s0'));
-  feedRows(rowsOf(tables), copy.machine);
+function restoreReplica({ tables, replica }: Shard): TestReplica {
+  const copy = new TestReplica(createShardMachine('s0'));
+  loadRows(rowsOf(tables), copy.machine);
   copy.machine.onRestored(replica.time);
   return Object.assign(copy, { time: replica.time, index: replica.index });
 }
 
 describe('job event limits', () => {
   it('returns long listen responses before the switch to v4 rules, and one page if the response is too large to encode', () => {
-    const jobs = keeping();
-    for (let i = 0; i < 14; i++) complete(jobs, 1000);
+    const jobs = shardWithRetention();
+    for (let i = 0; i < 14; i++) completeJobs(jobs, 1000);
     expect(listen(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
     expect(listen(jobs, 894, 2 ** 32 - 1)).to.deep.equal([14_000, 0, 13_106]);
     expect(listen(jobs, 0, 13_107)).to.deep.equal([1000, 0, 1000]);
@@ -79,7 +79,7 @@ describe('job event limits', () => {
   });
 
   it('omits an undecodable progress value from the queue status', () => {
-    const { produce, consume, ask, replica } = keeping();
+    const { produce, consume, ask, replica } = shardWithRetention();
     const values = [encode(40), Buffer.from([0xc1]), Buffer.from([0xd4, 0, 0]), Buffer.alloc(0)];
     for (const value of values) produce(value);
     consume(ANN, values.length);
@@ -88,36 +88,36 @@ describe('job event limits', () => {
   });
 
   it('responds to all listeners in one log entry before the switch to v4 rules', () => {
-    const jobs = keeping();
+    const jobs = shardWithRetention();
     addListeners(jobs, 1100);
-    expect(rounds(jobs.replica, finish(jobs, 60_000))).to.deep.equal([1100]);
+    expect(responsesPerEntry(jobs.replica, finishWithResult(jobs, 60_000))).to.deep.equal([1100]);
   });
 
   it('spreads large responses to many listeners over several log entries, also on a restored replica', () => {
-    const jobs = keeping();
+    const jobs = shardWithRetention();
     switchRules(jobs);
     addListeners(jobs, 40);
-    const first = finish(jobs, 60_000);
-    const copy = rebuilt(jobs);
-    expect(rounds(jobs.replica, first)).to.deep.equal([18, 18, 4]);
-    expect(rounds(copy, first)).to.deep.equal([18, 18, 4]);
+    const first = finishWithResult(jobs, 60_000);
+    const copy = restoreReplica(jobs);
+    expect(responsesPerEntry(jobs.replica, first)).to.deep.equal([18, 18, 4]);
+    expect(responsesPerEntry(copy, first)).to.deep.equal([18, 18, 4]);
     expect(copy.machine.fingerprint()).to.equal(jobs.replica.machine.fingerprint());
   });
 
   it('spreads the timeouts of many listeners over several log entries', () => {
-    const jobs = keeping();
+    const jobs = shardWithRetention();
     switchRules(jobs);
     addListeners(jobs, 1100);
-    const first = jobs.replica.wait(5000);
-    expect(answer(first.settled[0]?.outcome)).to.deep.equal([0, 0, []]);
-    expect(rounds(jobs.replica, first)).to.deep.equal([1000, 100]);
+    const first = jobs.replica.advance(5000);
+    expect(responseOf(first.settled[0]?.outcome)).to.deep.equal([0, 0, []]);
+    expect(responsesPerEntry(jobs.replica, first)).to.deep.equal([1000, 100]);
   });
 
   it('schedules no further log entry once the last listener with unread events has cancelled', () => {
-    const jobs = keeping();
+    const jobs = shardWithRetention();
     switchRules(jobs);
     addListeners(jobs, 37);
-    finish(jobs, 60_000);
+    finishWithResult(jobs, 60_000);
     expect(jobs.replica.run(LISTENER + 36, 1, 'lane.void', []).settled).to.have.length(18);
     expect(jobs.replica.machine.deadline()).to.be.greaterThan(jobs.replica.time);
   });

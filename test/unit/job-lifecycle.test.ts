@@ -8,15 +8,15 @@ import { encode } from '../../protocol/codec.js';
 import { decodeIdBitmap } from '../../protocol/job-ids.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { MESSAGE_STATES } from '../../protocol/services/queues.js';
-import { answer, Replica } from './replica.js';
-import { feedRows, rowsOf } from './strict-tables.js';
-import { ANN, BEN, P, served, shard } from './work-shard.js';
+import { responseOf, TestReplica } from './replica.js';
+import { loadRows, rowsOf } from './strict-tables.js';
+import { ANN, BEN, createQueueShard, PRODUCER, servedWaiters } from './work-shard.js';
 
-const EAR = 100;
+const LISTENER = 100;
 const HOUR_MS = 3_600_000;
 
 function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
-  const jobs = shard(limits);
+  const jobs = createQueueShard(limits);
   const { ask, replica } = jobs;
   const switchRules = () =>
     replica.machine.applyEntry(encodeTickEntry(), {
@@ -26,30 +26,30 @@ function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
       version: RULES_V4,
     });
   if (isSwitched) switchRules();
-  ask(P, 'queue.keep', [HOUR_MS]);
-  const page = (name = 'jobs') => ask(EAR, 'queue.events', [0, 1000, 0], name) as ResultOf<'queue.events'>;
+  ask(PRODUCER, 'queue.keep', [HOUR_MS]);
+  const page = (name = 'jobs') => ask(LISTENER, 'queue.events', [0, 1000, 0], name) as ResultOf<'queue.events'>;
   return {
     ...jobs,
     switchRules,
     page,
     events: () => page()[2].map(([id, kind]) => `${id} ${kind}`),
-    lastOf: (id: number) => (replica.look('queue.report', [id], 'jobs') as ResultOf<'queue.report'>)[1]?.[0],
-    inGroup: (group: string, count: number, priority = 4) =>
-      ask(P, 'queue.line', [group, new Array(count).fill([encode(0), 0, priority, '', 0])]),
+    lastEventOf: (id: number) => (replica.query('queue.report', [id], 'jobs') as ResultOf<'queue.report'>)[1]?.[0],
+    produceToGroup: (group: string, count: number, priority = 4) =>
+      ask(PRODUCER, 'queue.line', [group, new Array(count).fill([encode(0), 0, priority, '', 0])]),
     idsIn: (state: (typeof MESSAGE_STATES)[number]) =>
-      (replica.look('queue.peek', [state, 9, 0, 1000], 'jobs') as number[][]).map(([id]) => id),
+      (replica.query('queue.peek', [state, 9, 0, 1000], 'jobs') as number[][]).map(([id]) => id),
     /** Completes `count` jobs in a queue that keeps events, each with a result of `bytes`. */
     complete(name: string, count: number, bytes = 0) {
-      ask(P, 'queue.keep', [HOUR_MS], name);
+      ask(PRODUCER, 'queue.keep', [HOUR_MS], name);
       for (let i = 0; i < count; i++) {
-        const id = ask(P, 'queue.enqueue', [encode(0)], name) as number;
+        const id = ask(PRODUCER, 'queue.enqueue', [encode(0)], name) as number;
         ask(ANN, 'queue.consume', [1, 0, 0, false], name);
         ask(ANN, 'queue.finish', [id, 1, bytes === 0 ? null : Buffer.alloc(bytes)], name);
       }
     },
     restore() {
-      const copy = new Replica(createShardMachine('s0', undefined, { queue: { ...QUEUE_LIMITS, ...limits } }));
-      feedRows(rowsOf(jobs.tables), copy.machine);
+      const copy = new TestReplica(createShardMachine('s0', undefined, { queue: { ...QUEUE_LIMITS, ...limits } }));
+      loadRows(rowsOf(jobs.tables), copy.machine);
       copy.machine.onRestored(replica.time);
       return Object.assign(copy, { time: replica.time, index: replica.index });
     },
@@ -79,7 +79,7 @@ describe('full job event store', () => {
     for (const name of ['c', 'a', 'b']) complete(name, 2);
     produce(0, { expire_ms: 10 });
     const copy = restore();
-    for (const one of [replica, copy]) one.wait(10);
+    for (const target of [replica, copy]) target.advance(10);
     expect(copy.machine.fingerprint()).to.equal(replica.machine.fingerprint());
     expect(page('a')[2]).to.have.length(1);
   });
@@ -95,20 +95,20 @@ describe('full job event store', () => {
 describe('job lifecycle events', () => {
   function endInEveryWay({ ask, produce, consume, confirm, nack, end, replica }: ReturnType<typeof setUp>): void {
     for (let i = 0; i < 6; i++) produce(i);
-    ask(P, 'queue.remove', [1]);
+    ask(PRODUCER, 'queue.remove', [1]);
     ask(ANN, 'queue.dequeue', [0]);
     ask(ANN, 'queue.take', [0]);
     confirm(ANN);
     consume(ANN);
     ask(ANN, 'queue.reject', [4, 1, 'bad']);
-    ask(P, 'queue.redrive', [0]);
+    ask(PRODUCER, 'queue.redrive', [0]);
     consume(ANN);
     nack(ANN, 4, 2, null, true);
     consume(BEN, 2);
     end(BEN);
-    ask(P, 'queue.purge', ['ready']);
+    ask(PRODUCER, 'queue.purge', ['ready']);
     produce(0, { expire_ms: 5 });
-    replica.wait(5);
+    replica.advance(5);
   }
 
   it('records an event for every way in which a job ends or restarts', () => {
@@ -129,127 +129,129 @@ describe('job lifecycle events', () => {
   it('hides newer event kinds from the operations of release 0.2.0', () => {
     const jobs = setUp();
     endInEveryWay(jobs);
-    const [last, missed, events] = jobs.ask(EAR, 'queue.listen', [0, 100, 0]) as ResultOf<'queue.listen'>;
+    const [last, missed, events] = jobs.ask(LISTENER, 'queue.listen', [0, 100, 0]) as ResultOf<'queue.listen'>;
     expect([last, missed, events.map(([, kind]) => kind)]).to.deep.equal([10, 0, ['completed', 'completed', 'dead']]);
-    for (const id of [1, 4, 6, 7]) expect(jobs.replica.look('queue.recall', [id], 'jobs')).to.equal(null);
+    for (const id of [1, 4, 6, 7]) expect(jobs.replica.query('queue.recall', [id], 'jobs')).to.equal(null);
   });
 
   it('records a large purge as one event per 1,024 IDs, listing only the purged jobs', () => {
-    const { ask, page, lastOf, restore } = setUp();
-    const products = Array.from({ length: 1000 }, (_, i) => [encode(0), i % 2 === 0 ? 0 : HOUR_MS, 4, '', 0] as const);
-    for (let i = 0; i < 3; i++) ask(P, 'queue.produce', [products, 0]);
-    expect(ask(P, 'queue.clear', ['delayed', 0])).to.deep.equal([1500, 0]);
+    const { ask, page, lastEventOf, restore } = setUp();
+    const messages = Array.from({ length: 1000 }, (_, i) => [encode(0), i % 2 === 0 ? 0 : HOUR_MS, 4, '', 0] as const);
+    for (let i = 0; i < 3; i++) ask(PRODUCER, 'queue.produce', [messages, 0]);
+    expect(ask(PRODUCER, 'queue.clear', ['delayed', 0])).to.deep.equal([1500, 0]);
     const [, , events] = page();
     expect(events).to.have.length(3);
     const ids = events.flatMap(([id, , , bitmap]) => [...decodeIdBitmap(id, bitmap as Buffer)]);
     expect(ids).to.deep.equal(Array.from({ length: 1500 }, (_, i) => 2 * i + 2));
-    expect([1, 1024, 2999, 3000].map(lastOf)).to.deep.equal([undefined, 'purged', undefined, 'purged']);
-    expect(restore().look('queue.report', [2048], 'jobs')).to.deep.equal([true, ['purged', 0, null]]);
+    expect([1, 1024, 2999, 3000].map(lastEventOf)).to.deep.equal([undefined, 'purged', undefined, 'purged']);
+    expect(restore().query('queue.report', [2048], 'jobs')).to.deep.equal([true, ['purged', 0, null]]);
   });
 
   it('reports the latest event of a job that is repeatedly dead-lettered and redriven, then purged', () => {
-    const { ask, produce, consume, lastOf, replica } = setUp();
+    const { ask, produce, consume, lastEventOf, replica } = setUp();
     for (const value of [1, 2]) produce(value);
     for (const delivery of [1, 2]) {
       consume(ANN, 2);
       for (const id of [1, 2]) ask(ANN, 'queue.reject', [id, delivery, '']);
-      expect(lastOf(2)).to.equal('dead');
-      ask(P, 'queue.redrive', [0]);
-      expect(lastOf(2)).to.equal('redriven');
+      expect(lastEventOf(2)).to.equal('dead');
+      ask(PRODUCER, 'queue.redrive', [0]);
+      expect(lastEventOf(2)).to.equal('redriven');
     }
-    ask(P, 'queue.purge', ['']);
-    expect(lastOf(2)).to.equal('purged');
-    replica.wait(HOUR_MS);
-    expect(replica.look('queue.report', [2], 'jobs')).to.deep.equal([true, null]);
+    ask(PRODUCER, 'queue.purge', ['']);
+    expect(lastEventOf(2)).to.equal('purged');
+    replica.advance(HOUR_MS);
+    expect(replica.query('queue.report', [2], 'jobs')).to.deep.equal([true, null]);
   });
 
   it('omits the dead-letter event of a job that was redriven before the switch to v4 rules', () => {
-    const { ask, produce, consume, lastOf, switchRules } = setUp({}, false);
+    const { ask, produce, consume, lastEventOf, switchRules } = setUp({}, false);
     produce(0);
     consume(ANN);
     ask(ANN, 'queue.reject', [1, 1, '']);
-    ask(P, 'queue.redrive', [0]);
+    ask(PRODUCER, 'queue.redrive', [0]);
     switchRules();
-    expect(lastOf(1)).to.equal(undefined);
+    expect(lastEventOf(1)).to.equal(undefined);
   });
 
   it("responds to a waiting listener when the queue's retention is disabled", () => {
     const { ask, run } = setUp();
-    expect(ask(EAR, 'queue.events', [0, 10, HOUR_MS])).to.equal('PENDING');
-    expect(run(P, 'queue.keep', [0]).settled.map(({ outcome }) => answer(outcome))).to.deep.equal([[1, 0, []]]);
+    expect(ask(LISTENER, 'queue.events', [0, 10, HOUR_MS])).to.equal('PENDING');
+    expect(run(PRODUCER, 'queue.keep', [0]).settled.map(({ outcome }) => responseOf(outcome))).to.deep.equal([
+      [1, 0, []],
+    ]);
   });
 });
 
 describe('message group of a job that is removed while in flight', () => {
-  function removed(limits = {}, isSwitched = true) {
+  function setUpRemovedJob(limits = {}, isSwitched = true) {
     const jobs = setUp(limits, isSwitched);
-    jobs.inGroup('g', 2);
+    jobs.produceToGroup('g', 2);
     jobs.consume(ANN, 1, 60_000);
-    jobs.ask(P, 'queue.remove', [1]);
+    jobs.ask(PRODUCER, 'queue.remove', [1]);
     return jobs;
   }
-  type Jobs = ReturnType<typeof removed>;
+  type Jobs = ReturnType<typeof setUpRemovedJob>;
 
-  for (const [how, end] of Object.entries({
+  for (const [trigger, end] of Object.entries({
     'an acknowledgement': ({ run }: Jobs) => run(ANN, 'queue.ack', [[[1, 1]], []]),
     'a result': ({ run }: Jobs) => run(ANN, 'queue.finish', [1, 1, null]),
     'a failure': ({ run }: Jobs) => run(ANN, 'queue.fail', [1, 1, null, '', '']),
     'a rejection': ({ run }: Jobs) => run(ANN, 'queue.reject', [1, 1, '']),
-    'the visibility timeout': ({ replica }: Jobs) => replica.wait(1),
+    'the visibility timeout': ({ replica }: Jobs) => replica.advance(1),
     'the end of the session': ({ end }: Jobs) => end(ANN),
   }))
-    it(`stays blocked until ${how}`, () => {
-      const jobs = removed();
+    it(`stays blocked until ${trigger}`, () => {
+      const jobs = setUpRemovedJob();
       expect(jobs.ask(BEN, 'queue.consume', [1, HOUR_MS, 0, false])).to.equal('PENDING');
-      expect(served(jobs.replica.wait(59_999))).to.deep.equal([]);
-      expect(served(jobs.run(P, 'queue.ack', [[[1, 2]], []])), 'another receipt').to.deep.equal([]);
-      expect(served(end(jobs))).to.deep.equal([[BEN, [[2, 0, 1, 0]]]]);
+      expect(servedWaiters(jobs.replica.advance(59_999))).to.deep.equal([]);
+      expect(servedWaiters(jobs.run(PRODUCER, 'queue.ack', [[[1, 2]], []])), 'another receipt').to.deep.equal([]);
+      expect(servedWaiters(end(jobs))).to.deep.equal([[BEN, [[2, 0, 1, 0]]]]);
     });
 
   it('unblocks 30 s after a rejected extension, because the worker may never settle the delivery', () => {
-    const { ask, replica, idsIn } = removed();
+    const { ask, replica, idsIn } = setUpRemovedJob();
     expect(ask(ANN, 'queue.extend', [1, 1, HOUR_MS])).to.equal('NOT_FOUND');
-    replica.wait(29_999);
+    replica.advance(29_999);
     expect(idsIn('blocked')).to.deep.equal([2]);
-    replica.wait(1);
+    replica.advance(1);
     expect(idsIn('ready')).to.deep.equal([2]);
   });
 
   it('blocks a job that is produced after the in-flight job was purged', () => {
-    const { inGroup, consume, ask, idsIn } = setUp();
-    inGroup('g', 1);
+    const { produceToGroup, consume, ask, idsIn } = setUp();
+    produceToGroup('g', 1);
     consume(ANN);
-    ask(P, 'queue.clear', ['taken', 0]);
-    inGroup('g', 1);
+    ask(PRODUCER, 'queue.clear', ['taken', 0]);
+    produceToGroup('g', 1);
     expect(idsIn('blocked')).to.deep.equal([2]);
   });
 
   it('unblocks after the visibility timeout on a restored replica', () => {
-    const copy = removed().restore();
+    const copy = setUpRemovedJob().restore();
     expect(copy.machine.deadline()).to.equal(copy.time + 60_000);
-    copy.wait(60_000);
-    expect(copy.look('queue.size', [], 'jobs')).to.equal(1);
+    copy.advance(60_000);
+    expect(copy.query('queue.size', [], 'jobs')).to.equal(1);
   });
 
   it('unblocks immediately if the `group_holds_max` limit is reached, or before the switch to v4 rules', () => {
-    for (const { states } of [removed({ group_holds_max: 0 }), removed({}, false)])
+    for (const { states } of [setUpRemovedJob({ group_holds_max: 0 }), setUpRemovedJob({}, false)])
       expect(states()).to.deep.equal([1, 0, 0, 0]);
   });
 });
 
 describe('deduplication ID of a job', () => {
   type Jobs = ReturnType<typeof setUp>;
-  const kill = ({ consume, ask }: Jobs) => [consume(ANN), ask(ANN, 'queue.reject', [1, 1, ''])];
-  const cases: [what: string, isFree: boolean, act: (jobs: Jobs) => unknown][] = [
-    ['removed', true, ({ ask }) => ask(P, 'queue.remove', [1])],
-    ['purged', true, ({ ask }) => ask(P, 'queue.purge', [''])],
-    ['expired', true, ({ replica }) => replica.wait(100)],
-    ['dead and purged', true, (jobs) => [kill(jobs), jobs.ask(P, 'queue.clear', ['dead', 0])]],
-    ['dead', false, kill],
+  const deadLetter = ({ consume, ask }: Jobs) => [consume(ANN), ask(ANN, 'queue.reject', [1, 1, ''])];
+  const cases: [label: string, isFree: boolean, act: (jobs: Jobs) => unknown][] = [
+    ['removed', true, ({ ask }) => ask(PRODUCER, 'queue.remove', [1])],
+    ['purged', true, ({ ask }) => ask(PRODUCER, 'queue.purge', [''])],
+    ['expired', true, ({ replica }) => replica.advance(100)],
+    ['dead and purged', true, (jobs) => [deadLetter(jobs), jobs.ask(PRODUCER, 'queue.clear', ['dead', 0])]],
+    ['dead', false, deadLetter],
     ['completed', false, ({ consume, ack }) => [consume(ANN), ack(ANN, 1, 1)]],
   ];
-  for (const [what, isFree, act] of cases)
-    it(`${isFree ? 'is free' : 'stays in use'} once the job is ${what}`, () => {
+  for (const [label, isFree, act] of cases)
+    it(`${isFree ? 'is free' : 'stays in use'} once the job is ${label}`, () => {
       const jobs = setUp();
       jobs.produce(0, { dedup: 'a', expire_ms: 100 });
       act(jobs);
@@ -258,13 +260,13 @@ describe('deduplication ID of a job', () => {
 
   it("frees only the removed job's ID, also for a recurring job", () => {
     const { produce, ask } = setUp();
-    const all = () => [
+    const produceAll = () => [
       ...['a', 'b', 'c'].map((dedup) => produce(0, { dedup })),
       produce(0, { dedup: 'r', every_ms: 9 }),
     ];
-    all();
-    for (const id of [2, 4]) ask(P, 'queue.remove', [id]);
-    expect(all().flat()).to.deep.equal([
+    produceAll();
+    for (const id of [2, 4]) ask(PRODUCER, 'queue.remove', [id]);
+    expect(produceAll().flat()).to.deep.equal([
       [1, true],
       [5, false],
       [3, true],
@@ -275,19 +277,19 @@ describe('deduplication ID of a job', () => {
   it('stays in use if the job is removed before the switch to v4 rules', () => {
     const { produce, ask } = setUp({}, false);
     produce(0, { dedup: 'a' });
-    ask(P, 'queue.remove', [1]);
+    ask(PRODUCER, 'queue.remove', [1]);
     expect(produce(0, { dedup: 'a' })).to.deep.equal([[1, true]]);
   });
 });
 
 describe('job states', () => {
-  function mixed() {
+  function setUpAllStates() {
     const jobs = setUp();
     jobs.produce(0);
-    jobs.inGroup('a', 2);
+    jobs.produceToGroup('a', 2);
     jobs.consume(ANN, 2);
     jobs.ask(ANN, 'queue.reject', [1, 1, '']);
-    jobs.inGroup('b', 3);
+    jobs.produceToGroup('b', 3);
     jobs.produce(0, { delay_ms: Number.MAX_SAFE_INTEGER });
     return jobs;
   }
@@ -295,40 +297,43 @@ describe('job states', () => {
 
   for (const state of MESSAGE_STATES)
     it(`purges exactly the ${state} jobs that peek lists`, () => {
-      const { ask, idsIn, replica } = mixed();
+      const { ask, idsIn, replica } = setUpAllStates();
       expect(idsIn(state)).to.deep.equal(IDS[state]);
-      expect(ask(P, 'queue.clear', [state, 0])).to.deep.equal([IDS[state].length, 0]);
-      expect(replica.look('queue.missing', [[1, 2, 3, 4, 5, 6, 7]], 'jobs')).to.deep.equal(IDS[state]);
+      expect(ask(PRODUCER, 'queue.clear', [state, 0])).to.deep.equal([IDS[state].length, 0]);
+      expect(replica.query('queue.missing', [[1, 2, 3, 4, 5, 6, 7]], 'jobs')).to.deep.equal(IDS[state]);
     });
 
   it('counts blocked jobs as `delayed` for clients of release 0.2.0', () => {
-    const { ask, states, restore } = mixed();
+    const { ask, states, restore } = setUpAllStates();
     expect(states()).to.deep.equal([1, 4, 1, 1]);
-    expect((restore().look('queue.find', [], 'jobs') as unknown[]).at(-1)).to.equal(3);
-    expect([ask(P, 'queue.remove', [3]), ask(P, 'queue.discard', [6])]).to.deep.equal(['delayed', 'blocked']);
-    expect(ask(P, 'queue.purge', ['delayed'])).to.deep.equal([2, 0]);
+    expect((restore().query('queue.find', [], 'jobs') as unknown[]).at(-1)).to.equal(3);
+    expect([ask(PRODUCER, 'queue.remove', [3]), ask(PRODUCER, 'queue.discard', [6])]).to.deep.equal([
+      'delayed',
+      'blocked',
+    ]);
+    expect(ask(PRODUCER, 'queue.purge', ['delayed'])).to.deep.equal([2, 0]);
   });
 
   it('does not make a client of release 0.2.0 purge the jobs that its own purge has unblocked', () => {
-    expect(mixed().ask(P, 'queue.purge', ['ready'])).to.deep.equal([1, 0]);
+    expect(setUpAllStates().ask(PRODUCER, 'queue.purge', ['ready'])).to.deep.equal([1, 0]);
   });
 
   it('excludes newly unblocked jobs from the later commands of a large purge', () => {
-    const { ask, inGroup, idsIn } = setUp();
-    inGroup('a', 2, 0);
-    for (let i = 0; i < 10; i++) ask(P, 'queue.batch', [new Array(1000).fill(encode(0))]);
-    inGroup('b', 2, 9);
-    expect(ask(P, 'queue.clear', ['ready', 0])).to.deep.equal([10_000, 4]);
-    expect(ask(P, 'queue.clear', ['ready', 4])).to.deep.equal([2, 0]);
+    const { ask, produceToGroup, idsIn } = setUp();
+    produceToGroup('a', 2, 0);
+    for (let i = 0; i < 10; i++) ask(PRODUCER, 'queue.batch', [new Array(1000).fill(encode(0))]);
+    produceToGroup('b', 2, 9);
+    expect(ask(PRODUCER, 'queue.clear', ['ready', 0])).to.deep.equal([10_000, 4]);
+    expect(ask(PRODUCER, 'queue.clear', ['ready', 4])).to.deep.equal([2, 0]);
     expect(idsIn('ready')).to.deep.equal([10_004, 2]);
   });
 
   it('rejects an extension with the old receipt of a job that was redriven and is now blocked', () => {
-    const { ask, inGroup, consume } = setUp();
-    inGroup('g', 2);
+    const { ask, produceToGroup, consume } = setUp();
+    produceToGroup('g', 2);
     consume(ANN);
     ask(ANN, 'queue.reject', [1, 1, '']);
-    ask(P, 'queue.redrive', [0]);
+    ask(PRODUCER, 'queue.redrive', [0]);
     expect(ask(ANN, 'queue.extend', [1, 1, 0])).to.equal('STALE_RECEIPT');
   });
 });

@@ -8,52 +8,52 @@ import { expect } from 'chai';
 import { acquireSupervisorLock, findUsableHolder, hasDeadSupervisor, supervisorArgs } from '../../tui/cluster/lock.js';
 import { expectRejection } from '../integration/local-cluster.js';
 
-const MODULE = new URL('../../tui/cluster/lock.js', import.meta.url).href;
+const LOCK_MODULE_URL = new URL('../../tui/cluster/lock.js', import.meta.url).href;
 
 /** A keeper that does nothing but have the folder which its command line names last. */
-const KEEPER = `
-  const { takeLock } = await import('${MODULE}');
+const SUPERVISOR_SCRIPT = `
+  const { takeLock } = await import('${LOCK_MODULE_URL}');
   console.log(await takeLock(process.argv.at(-1), '/socket'));
   setInterval(() => {}, 1000);
 `;
 
-const CONTAINER = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
+const UNSHARE_COMMAND = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
 
 describe('supervisor lock on a data directory', () => {
   let home: string;
-  let folder: string;
-  let keeper: ChildProcess;
+  let directory: string;
+  let supervisor: ChildProcess;
 
-  async function start(...before: string[]): Promise<void> {
-    const [program = '', ...words] = [...before, process.execPath, '--input-type=module', '-e', KEEPER, '--'];
-    keeper = spawn(program, [...words, ...supervisorArgs(folder)], { stdio: ['ignore', 'pipe', 'inherit'] });
-    expect(String(await once(keeper.stdout as NodeJS.ReadableStream, 'data'))).to.equal('true\n');
+  async function start(...prefix: string[]): Promise<void> {
+    const [program = '', ...args] = [...prefix, process.execPath, '--input-type=module', '-e', SUPERVISOR_SCRIPT, '--'];
+    supervisor = spawn(program, [...args, ...supervisorArgs(directory)], { stdio: ['ignore', 'pipe', 'inherit'] });
+    expect(String(await once(supervisor.stdout as NodeJS.ReadableStream, 'data'))).to.equal('true\n');
   }
 
   async function kill(): Promise<void> {
-    keeper.kill('SIGKILL');
-    await once(keeper, 'close');
+    supervisor.kill('SIGKILL');
+    await once(supervisor, 'close');
   }
 
   beforeEach(() => {
     home = mkdtempSync(join(tmpdir(), 'keeper-lock-'));
-    folder = join(home, 'data');
-    mkdirSync(folder);
+    directory = join(home, 'data');
+    mkdirSync(directory);
   });
 
   afterEach(async () => {
-    if (keeper.signalCode === null) await kill();
+    if (supervisor.signalCode === null) await kill();
     rmSync(home, { recursive: true });
   });
 
   it('identifies the supervisor until it dies, and rejects access through another path to the directory', async () => {
     await start();
-    expect(await findUsableHolder(folder)).to.deep.include({ pid: keeper.pid, socket: '/socket' });
-    expect(await acquireSupervisorLock(folder, '/other')).to.equal(false);
+    expect(await findUsableHolder(directory)).to.deep.include({ pid: supervisor.pid, socket: '/socket' });
+    expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
     const renamed = join(home, 'renamed');
-    renameSync(folder, renamed);
+    renameSync(directory, renamed);
     const { message } = await expectRejection(findUsableHolder(renamed), 'START_FAILED');
-    expect(message).to.contain(`${renamed} is in use`).and.contain(`another path, ${folder}`);
+    expect(message).to.contain(`${renamed} is in use`).and.contain(`another path, ${directory}`);
     expect(await hasDeadSupervisor(renamed)).to.equal(false);
     await kill();
     expect(await findUsableHolder(renamed)).to.equal(null);
@@ -62,25 +62,25 @@ describe('supervisor lock on a data directory', () => {
 
   it("reuses the previous supervisor's lock file, so that locking works on a full disk", async () => {
     await start();
-    const { ino } = statSync(join(folder, 'keeper.1.lock'));
+    const { ino } = statSync(join(directory, 'keeper.1.lock'));
     await kill();
     await start();
-    expect(statSync(join(folder, 'keeper.2.lock')).ino).to.equal(ino);
-    expect(await findUsableHolder(folder)).to.include({ pid: keeper.pid });
+    expect(statSync(join(directory, 'keeper.2.lock')).ino).to.equal(ino);
+    expect(await findUsableHolder(directory)).to.include({ pid: supervisor.pid });
   });
 
   it('stays in effect if the supervisor runs in another container', async function () {
     try {
-      execFileSync(CONTAINER[0] ?? '', [...CONTAINER.slice(1), 'true'], { stdio: 'ignore' });
+      execFileSync(UNSHARE_COMMAND[0] ?? '', [...UNSHARE_COMMAND.slice(1), 'true'], { stdio: 'ignore' });
     } catch {
       // It takes root, and Linux.
       this.skip();
     }
-    await start(...CONTAINER);
-    const { message } = await expectRejection(findUsableHolder(folder), 'START_FAILED');
-    expect(message).to.contain(`${folder} is in use`).and.contain('another container').and.contain('--data');
-    expect(await acquireSupervisorLock(folder, '/other')).to.equal(false);
+    await start(...UNSHARE_COMMAND);
+    const { message } = await expectRejection(findUsableHolder(directory), 'START_FAILED');
+    expect(message).to.contain(`${directory} is in use`).and.contain('another container').and.contain('--data');
+    expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
     await kill();
-    expect(await findUsableHolder(folder)).to.equal(null);
+    expect(await findUsableHolder(directory)).to.equal(null);
   });
 });

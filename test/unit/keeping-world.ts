@@ -4,7 +4,7 @@ import type { BackupReplication } from '../../node/cache/keeping.js';
 type Host = ConstructorParameters<typeof BackupReplication>[0];
 type Peers = ConstructorParameters<typeof BackupReplication>[1];
 
-export const HOST: Omit<Host, 'alarms' | 'session'> = {
+export const STUB_HOST: Omit<Host, 'alarms' | 'session'> = {
   hasLease: () => true,
   areWritesSafe: true,
   trackPendingFlushes: () => () => true,
@@ -14,7 +14,7 @@ export const HOST: Omit<Host, 'alarms' | 'session'> = {
   withController: () => {},
 };
 
-export const PEERS: Omit<Peers, 'self' | 'sessions' | 'connected' | 'send'> = {
+export const STUB_PEERS: Omit<Peers, 'self' | 'sessions' | 'connected' | 'send'> = {
   isSessionOpen: () => true,
   nodeOf: () => undefined,
   isUp: () => true,

@@ -8,7 +8,7 @@ import { KeyReader, PASTE_BYTES_MAX } from '../../tui/terminal/keys.js';
 const ESC = '\u001b';
 
 /** Events in short: text as it is, keys in angle brackets, pastes in braces. */
-function short(events: readonly KeyEvent[]): string {
+function formatEvents(events: readonly KeyEvent[]): string {
   return events
     .map((event) => {
       if (event.kind === 'text') return event.text;
@@ -17,13 +17,13 @@ function short(events: readonly KeyEvent[]): string {
     .join('');
 }
 
-function read(...chunks: (string | Buffer)[]): string {
+function tokenize(...chunks: (string | Buffer)[]): string {
   const reader = new KeyReader();
-  return short(chunks.flatMap((chunk) => reader.push(Buffer.from(chunk))).concat(reader.flush()));
+  return formatEvents(chunks.flatMap((chunk) => reader.push(Buffer.from(chunk))).concat(reader.flush()));
 }
 
 describe('keyboard input tokenizer', () => {
-  const meanings: [string, string, string][] = [
+  const cases: [string, string, string][] = [
     ['letters', 'abc', 'abc'],
     ['a line in one chunk', 'log\r', 'log<enter>'],
     ['two lines in one chunk', 'log\rnodes\r', 'log<enter>nodes<enter>'],
@@ -59,34 +59,34 @@ describe('keyboard input tokenizer', () => {
     ['Alt-[ at the end of the input', `${ESC}[`, '<alt+[>'],
     ['C1 controls as no event', 'a\u009bb', 'ab'],
   ];
-  for (const [name, bytes, events] of meanings) {
-    it(`parses ${name}`, () => expect(read(bytes)).to.equal(events));
+  for (const [name, bytes, events] of cases) {
+    it(`parses ${name}`, () => expect(tokenize(bytes)).to.equal(events));
   }
 
   it('produces the same events regardless of where the input is split', () => {
-    const bytes = Buffer.from(meanings.map(([, text]) => text.replaceAll(ESC + ESC, 'x')).join('é') + ESC);
-    const whole = read(bytes);
+    const bytes = Buffer.from(cases.map(([, text]) => text.replaceAll(ESC + ESC, 'x')).join('é') + ESC);
+    const whole = tokenize(bytes);
     for (let cut = 1; cut < bytes.length; cut++) {
-      expect(read(bytes.subarray(0, cut), bytes.subarray(cut)), `cut at ${cut}`).to.equal(whole);
+      expect(tokenize(bytes.subarray(0, cut), bytes.subarray(cut)), `cut at ${cut}`).to.equal(whole);
     }
-    expect(read(...Array.from(bytes, (byte) => Buffer.from([byte])))).to.equal(whole);
+    expect(tokenize(...Array.from(bytes, (byte) => Buffer.from([byte])))).to.equal(whole);
   });
 
   it('waits for the rest of an escape sequence, and emits the Escape key on flush', () => {
     const reader = new KeyReader();
     expect(reader.push(Buffer.from(ESC))).to.deep.equal([]);
     expect(reader.pending).to.equal('sequence');
-    expect(short(reader.flush())).to.equal('<escape>');
+    expect(formatEvents(reader.flush())).to.equal('<escape>');
     expect(reader.pending).to.equal(null);
-    expect(short(reader.push(Buffer.from('[A')))).to.equal('[A');
+    expect(formatEvents(reader.push(Buffer.from('[A')))).to.equal('[A');
   });
 
   it('ends an unterminated paste on flush', () => {
     const reader = new KeyReader();
     expect(reader.push(Buffer.from(`${ESC}[200~half`))).to.deep.equal([]);
     expect(reader.pending).to.equal('paste');
-    expect(short(reader.flush())).to.equal('{half}');
-    expect(short(reader.push(Buffer.from('x')))).to.equal('x');
+    expect(formatEvents(reader.flush())).to.equal('{half}');
+    expect(formatEvents(reader.push(Buffer.from('x')))).to.equal('x');
   });
 
   it('truncates a paste at the size limit and marks it as truncated', () => {

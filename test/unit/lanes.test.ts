@@ -11,13 +11,13 @@ import { decode, encode } from '../../protocol/codec.js';
 import { CODES } from '../../protocol/errors.js';
 import { FieldError } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { answer, valueBytes } from './replica.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { encodedValue, responseOf } from './replica.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
 const SESSION = 7;
 
 /** Lanes with one session, whose commands all come to the value that the test names. */
-function oneLane(limits: Partial<LaneLimits> = {}) {
+function setUpLanes(limits: Partial<LaneLimits> = {}) {
   const tables = new Tables();
   const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits });
   const laneOf = (session: number): Lane => lanes.find(session) ?? lanes.create(session);
@@ -27,36 +27,36 @@ function oneLane(limits: Partial<LaneLimits> = {}) {
     /** Sends number n; what it comes to if it runs is given. */
     send(n: number, outcome: Outcome, { confirmed = 0, frees = false, session = SESSION } = {}): unknown {
       const lane = laneOf(session);
-      const known = lanes.admit(lane, n, confirmed, frees);
-      if (known !== undefined) return answer(known);
+      const cached = lanes.admit(lane, n, confirmed, frees);
+      if (cached !== undefined) return responseOf(cached);
       lanes.cacheResponse(lane, outcome);
-      return answer(outcome);
+      return responseOf(outcome);
     },
     confirm: (...numbers: number[]) => lanes.confirm(laneOf(SESSION), numbers),
   };
 }
 
-const value = (of: unknown): Outcome => result(valueBytes(of));
+const resultOf = (payload: unknown): Outcome => result(encodedValue(payload));
 
 describe('lanes (command sequencing and deduplication)', () => {
   it('runs a sequence number only after its predecessor', () => {
-    const { send } = oneLane();
-    expect(send(2, value('second'))).to.equal('LANE_GAP');
-    expect(send(1, value('first'))).to.equal('first');
-    expect(send(3, value('third'))).to.equal('LANE_GAP');
-    expect(send(2, value('second'))).to.equal('second');
+    const { send } = setUpLanes();
+    expect(send(2, resultOf('second'))).to.equal('LANE_GAP');
+    expect(send(1, resultOf('first'))).to.equal('first');
+    expect(send(3, resultOf('third'))).to.equal('LANE_GAP');
+    expect(send(2, resultOf('second'))).to.equal('second');
   });
 
   it('leaves the state unchanged if a command arrives after a gap', () => {
-    const { send, tables } = oneLane();
-    send(1, value('first'));
+    const { send, tables } = setUpLanes();
+    send(1, resultOf('first'));
     const before = tables.fingerprint();
-    send(3, value('third'));
+    send(3, resultOf('third'));
     expect(tables.fingerprint()).to.equal(before);
   });
 
   it('includes the expected sequence number in LANE_GAP', () => {
-    const { lanes } = oneLane();
+    const { lanes } = setUpLanes();
     expect(lanes.admit(lanes.create(SESSION), 5, 0, false)).to.deep.include({
       code: 'LANE_GAP',
       details: { expected: 1 },
@@ -64,94 +64,94 @@ describe('lanes (command sequencing and deduplication)', () => {
   });
 
   it('returns the cached response for a duplicate sequence number, even if the payload differs', () => {
-    const { send, lanes } = oneLane();
-    send(1, value([1, { two: Buffer.from('three') }]));
+    const { send, lanes } = setUpLanes();
+    send(1, resultOf([1, { two: Buffer.from('three') }]));
     send(2, rejection('QUEUE_FULL', 'no more of that', { queue: 'default' }));
-    expect(send(1, value('another'))).to.deep.equal([1, { two: Buffer.from('three') }]);
+    expect(send(1, resultOf('another'))).to.deep.equal([1, { two: Buffer.from('three') }]);
     expect(lanes.cachedResponse(SESSION, 2)).to.deep.equal(
       rejection('QUEUE_FULL', 'no more of that', { queue: 'default' }),
     );
   });
 
   it('returns an outcome only for a sequence number that has run', () => {
-    const { send, lanes } = oneLane();
+    const { send, lanes } = setUpLanes();
     expect(lanes.cachedResponse(SESSION, 1)).to.equal(undefined);
-    send(1, value('first'));
-    expect(answer(lanes.cachedResponse(SESSION, 1))).to.equal('first');
+    send(1, resultOf('first'));
+    expect(responseOf(lanes.cachedResponse(SESSION, 1))).to.equal('first');
     expect(lanes.cachedResponse(SESSION, 2)).to.equal(undefined);
   });
 
   it('drops confirmed responses, and rejects their duplicates with an indefinite error', () => {
-    const { send } = oneLane();
-    send(1, value('first'));
-    send(2, value('second'));
-    send(3, value('third'), { confirmed: 1 });
-    expect(send(1, value('again'))).to.equal('LANE_FORGOTTEN');
-    expect(send(2, value('again'))).to.equal('second');
+    const { send } = setUpLanes();
+    send(1, resultOf('first'));
+    send(2, resultOf('second'));
+    send(3, resultOf('third'), { confirmed: 1 });
+    expect(send(1, resultOf('again'))).to.equal('LANE_FORGOTTEN');
+    expect(send(2, resultOf('again'))).to.equal('second');
     expect(CODES.LANE_FORGOTTEN.definite).to.equal(false);
   });
 
   it('caps the confirmation watermark at the last sequence number that has run', () => {
-    const { send } = oneLane();
-    send(1, value('first'));
-    expect(send(2, value('second'), { confirmed: 1_000_000 })).to.equal('second');
-    expect(send(3, value('third'))).to.equal('third');
-    expect(send(2, value('again'))).to.equal('second');
+    const { send } = setUpLanes();
+    send(1, resultOf('first'));
+    expect(send(2, resultOf('second'), { confirmed: 1_000_000 })).to.equal('second');
+    expect(send(3, resultOf('third'))).to.equal('third');
+    expect(send(2, resultOf('again'))).to.equal('second');
   });
 
   it('rejects with WINDOW_FULL if a session confirms nothing, and resumes when the watermark advances', () => {
-    const { send, tables } = oneLane();
-    for (let n = 1; n <= LIMITS.window_max; n++) expect(send(n, value(n))).to.equal(n);
+    const { send, tables } = setUpLanes();
+    for (let n = 1; n <= LIMITS.window_max; n++) expect(send(n, resultOf(n))).to.equal(n);
     const before = tables.fingerprint();
     const next = LIMITS.window_max + 1;
-    expect(send(next, value(next))).to.equal('WINDOW_FULL');
-    expect(send(next + 1, value(next + 1)), 'the command after it').to.equal('LANE_GAP');
+    expect(send(next, resultOf(next))).to.equal('WINDOW_FULL');
+    expect(send(next + 1, resultOf(next + 1)), 'the command after it').to.equal('LANE_GAP');
     expect(tables.fingerprint(), 'the state is unchanged').to.equal(before);
-    expect(send(1, value('again')), 'responses are still cached').to.equal(1);
-    expect(send(next, value(next), { confirmed: 1 })).to.equal(next);
-    expect(send(next + 1, value(next + 1), { confirmed: 2 })).to.equal(next + 1);
+    expect(send(1, resultOf('again')), 'responses are still cached').to.equal(1);
+    expect(send(next, resultOf(next), { confirmed: 1 })).to.equal(next);
+    expect(send(next + 1, resultOf(next + 1), { confirmed: 2 })).to.equal(next + 1);
   });
 
   it("rejects with WINDOW_FULL at the session's byte limit, without consuming the sequence number", () => {
-    const { send } = oneLane({ session_bytes_max: 1000 });
-    const large = value(Buffer.alloc(600));
+    const { send } = setUpLanes({ session_bytes_max: 1000 });
+    const large = resultOf(Buffer.alloc(600));
     send(1, large);
     send(2, large);
     expect(send(3, large)).to.equal('WINDOW_FULL');
     expect(send(4, large)).to.equal('LANE_GAP');
-    expect(send(3, value('third'), { confirmed: 1 })).to.equal('third');
-    expect(send(4, value('fourth'))).to.equal('fourth');
+    expect(send(3, resultOf('third'), { confirmed: 1 })).to.equal('third');
+    expect(send(4, resultOf('fourth'))).to.equal('fourth');
   });
 
   it('counts deferred outcomes towards the byte limit, but always admits a command that frees space', () => {
-    const { send, lanes, confirm } = oneLane({ session_bytes_max: 1000 });
+    const { send, lanes, confirm } = setUpLanes({ session_bytes_max: 1000 });
     send(1, PENDING);
-    send(2, value('second'), { confirmed: 1 });
+    send(2, resultOf('second'), { confirmed: 1 });
     expect(lanes.hasCapacity(SESSION)).to.equal(true);
-    lanes.settle(SESSION, 1, value(Buffer.alloc(2000)));
+    lanes.settle(SESSION, 1, resultOf(Buffer.alloc(2000)));
     expect(lanes.hasCapacity(SESSION)).to.equal(false);
-    expect(send(3, value('third'))).to.equal('WINDOW_FULL');
-    expect(send(3, value('third'), { frees: true })).to.equal('third');
+    expect(send(3, resultOf('third'))).to.equal('WINDOW_FULL');
+    expect(send(3, resultOf('third'), { frees: true })).to.equal('third');
     confirm(1);
     expect(lanes.hasCapacity(SESSION)).to.equal(true);
-    expect(send(4, value('fourth'))).to.equal('fourth');
+    expect(send(4, resultOf('fourth'))).to.equal('fourth');
   });
 
   it("rejects all sessions at the Raft group's byte limit, until cached responses are freed", () => {
-    const { send, lanes } = oneLane({ lane_bytes_max: 1000 });
-    send(1, value(Buffer.alloc(2000)), { session: 1 });
-    expect(send(1, value('mine'), { session: 2 })).to.equal('WINDOW_FULL');
+    const { send, lanes } = setUpLanes({ lane_bytes_max: 1000 });
+    send(1, resultOf(Buffer.alloc(2000)), { session: 1 });
+    expect(send(1, resultOf('mine'), { session: 2 })).to.equal('WINDOW_FULL');
     lanes.drop(1);
-    expect(send(1, value('mine'), { session: 2 })).to.equal('mine');
+    expect(send(1, resultOf('mine'), { session: 2 })).to.equal('mine');
   });
 
   it('returns PENDING and later the outcome for a duplicate of a waiting command, regardless of the watermark', () => {
-    const { send, lanes, confirm } = oneLane();
+    const { send, lanes, confirm } = setUpLanes();
     expect(send(1, PENDING)).to.equal('PENDING');
     expect(send(1, PENDING)).to.equal('PENDING');
-    send(2, value('second'), { confirmed: 1 });
+    send(2, resultOf('second'), { confirmed: 1 });
     expect(send(1, PENDING), 'confirmed by the watermark').to.equal('PENDING');
-    expect(lanes.settle(SESSION, 1, value('at last'))).to.equal(true);
+    expect(lanes.settle(SESSION, 1, resultOf('at last'))).to.equal(true);
     expect(send(1, PENDING)).to.equal('at last');
     expect(send(1, PENDING), 'again').to.equal('at last');
     confirm(1);
@@ -159,81 +159,81 @@ describe('lanes (command sequencing and deduplication)', () => {
   });
 
   it('drops an outcome that is confirmed explicitly before the watermark reaches its command', () => {
-    const { send, lanes, confirm } = oneLane();
+    const { send, lanes, confirm } = setUpLanes();
     send(1, PENDING);
-    lanes.settle(SESSION, 1, value('at last'));
+    lanes.settle(SESSION, 1, resultOf('at last'));
     confirm(1);
     expect(send(1, PENDING)).to.equal('LANE_FORGOTTEN');
   });
 
   it('settles a pending command only once', () => {
-    const { send, lanes } = oneLane();
+    const { send, lanes } = setUpLanes();
     send(1, PENDING);
-    expect(lanes.settle(SESSION, 1, value('one'))).to.equal(true);
-    expect(lanes.settle(SESSION, 1, value('two'))).to.equal(false);
-    expect(answer(lanes.cachedResponse(SESSION, 1))).to.equal('one');
-    expect(lanes.settle(SESSION, 2, value('never sent'))).to.equal(false);
-    expect(lanes.settle(SESSION + 1, 1, value('of another'))).to.equal(false);
+    expect(lanes.settle(SESSION, 1, resultOf('one'))).to.equal(true);
+    expect(lanes.settle(SESSION, 1, resultOf('two'))).to.equal(false);
+    expect(responseOf(lanes.cachedResponse(SESSION, 1))).to.equal('one');
+    expect(lanes.settle(SESSION, 2, resultOf('never sent'))).to.equal(false);
+    expect(lanes.settle(SESSION + 1, 1, resultOf('of another'))).to.equal(false);
   });
 
   it('ignores the confirmation of a pending command that has no outcome yet', () => {
-    const { send, lanes, confirm } = oneLane();
+    const { send, lanes, confirm } = setUpLanes();
     send(1, PENDING);
     confirm(1, 1, 2, 99);
-    lanes.settle(SESSION, 1, value('at last'));
-    expect(answer(lanes.cachedResponse(SESSION, 1))).to.equal('at last');
+    lanes.settle(SESSION, 1, resultOf('at last'));
+    expect(responseOf(lanes.cachedResponse(SESSION, 1))).to.equal('at last');
   });
 
   it('limits the number of pending commands per session', () => {
-    const { send, lanes, confirm } = oneLane();
+    const { send, lanes, confirm } = setUpLanes();
     for (let n = 1; n <= LIMITS.window_max; n++) {
       expect(lanes.canWait(SESSION)).to.equal(true);
       send(n, PENDING, { confirmed: n - 1 });
     }
     expect(lanes.canWait(SESSION)).to.equal(false);
-    lanes.settle(SESSION, 5, value(null));
+    lanes.settle(SESSION, 5, resultOf(null));
     expect(lanes.canWait(SESSION), 'an unconfirmed outcome still counts').to.equal(false);
     confirm(5);
     expect(lanes.canWait(SESSION)).to.equal(true);
   });
 
   it('removes all state of a dropped session', () => {
-    const { send, lanes, tables } = oneLane();
+    const { send, lanes, tables } = setUpLanes();
     const empty = tables.fingerprint();
-    send(1, value('first'));
+    send(1, resultOf('first'));
     send(2, PENDING);
     send(3, PENDING);
-    lanes.settle(SESSION, 3, value('third'));
-    send(1, value('of another'), { session: SESSION + 1 });
+    lanes.settle(SESSION, 3, resultOf('third'));
+    send(1, resultOf('of another'), { session: SESSION + 1 });
     expect([...lanes.sessions()]).to.deep.equal([SESSION, SESSION + 1]);
     expect(lanes.drop(SESSION)).to.equal(true);
     expect(lanes.drop(SESSION)).to.equal(false);
     expect(lanes.find(SESSION)).to.equal(undefined);
-    expect(answer(lanes.cachedResponse(SESSION + 1, 1))).to.equal('of another');
+    expect(responseOf(lanes.cachedResponse(SESSION + 1, 1))).to.equal('of another');
     lanes.drop(SESSION + 1);
     expect(tables.fingerprint()).to.equal(empty);
   });
 
   it('reports `full` at the maximum number of lanes', () => {
-    const { send, lanes } = oneLane({ lanes_max: 2 });
-    send(1, value(1), { session: 1 });
+    const { send, lanes } = setUpLanes({ lanes_max: 2 });
+    send(1, resultOf(1), { session: 1 });
     expect(lanes.isFull).to.equal(false);
-    send(1, value(1), { session: 2 });
+    send(1, resultOf(1), { session: 2 });
     expect(lanes.isFull).to.equal(true);
   });
 
   it('computes the same byte usage after a restore from rows', () => {
-    const { send, lanes, tables } = oneLane({ lane_bytes_max: 1000 });
+    const { send, lanes, tables } = setUpLanes({ lane_bytes_max: 1000 });
     send(1, PENDING);
-    send(2, value(Buffer.alloc(500)));
-    lanes.settle(SESSION, 1, value(Buffer.alloc(600)));
+    send(2, resultOf(Buffer.alloc(500)));
+    lanes.settle(SESSION, 1, resultOf(Buffer.alloc(600)));
     const copy = new Tables();
-    const again = new Lanes(copy, { ...LANE_LIMITS, lane_bytes_max: 1000 });
-    feedRows(rowsOf(tables), copy);
-    again.onRestored();
-    expect(again.hasCapacity(SESSION)).to.equal(false);
-    again.confirm(again.find(SESSION) as Lane, [1]);
-    expect(again.hasCapacity(SESSION)).to.equal(true);
+    const restoredLanes = new Lanes(copy, { ...LANE_LIMITS, lane_bytes_max: 1000 });
+    loadRows(rowsOf(tables), copy);
+    restoredLanes.onRestored();
+    expect(restoredLanes.hasCapacity(SESSION)).to.equal(false);
+    restoredLanes.confirm(restoredLanes.find(SESSION) as Lane, [1]);
+    expect(restoredLanes.hasCapacity(SESSION)).to.equal(true);
   });
 });
 
@@ -246,7 +246,7 @@ describe('accounted size of cached errors', () => {
     const tables = new Tables();
     const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits }, rules);
     const lane = lanes.create(SESSION);
-    lanes.cacheResponse(lane, value('first'));
+    lanes.cacheResponse(lane, resultOf('first'));
     lanes.cacheResponse(lane, rejection('INVALID', message, { name: 'a' }));
     return { tables, lanes, lane };
   }
@@ -276,7 +276,7 @@ describe('accounted size of cached errors', () => {
       const { tables, lanes, lane } = withError(message, () => RULES_V4);
       const copy = new Tables();
       const restored = new Lanes(copy, LANE_LIMITS, () => RULES_V4);
-      feedRows(rowsOf(tables), copy);
+      loadRows(rowsOf(tables), copy);
       restored.onRestored();
       expect(sizeOf(restored)).to.equal(sizeOf(lanes));
       lanes.admit(lane, 3, 2, false);
@@ -302,11 +302,11 @@ describe('ring buffer of cached responses', () => {
     { maxLength: 300, size: 'max' },
   );
   /** Lane numbers begin where 32 bits end, too. */
-  const first = fc.constantFrom(0, 5, 2 ** 31 - 3, 2 ** 32 - 3, 2 ** 40);
+  const startSequence = fc.constantFrom(0, 5, 2 ** 31 - 3, 2 ** 32 - 3, 2 ** 40);
 
   it('matches a plain list of records under random appends, drops and serialization round trips', () => {
     fc.assert(
-      fc.property(first, steps, (base, list) => {
+      fc.property(startSequence, steps, (base, list) => {
         let replies = new ResponseCache();
         replies.last = base;
         replies.confirmed = base;
@@ -341,7 +341,7 @@ describe('ring buffer of cached responses', () => {
   it('rejects malformed packed data', () => {
     const bytes = Buffer.from([1, 2, 3]);
     expect(ResponseCache.unpack([7, 5, [1, 2], bytes]).size).to.equal(2);
-    for (const wrong of [
+    for (const malformed of [
       null,
       [7, 5, [1, 2]],
       [7, 5, [3], bytes],
@@ -349,7 +349,7 @@ describe('ring buffer of cached responses', () => {
       [7, 5, [0, 3], bytes],
       [5, 7, [], bytes],
     ])
-      expect(() => ResponseCache.unpack(wrong)).to.throw(FieldError);
+      expect(() => ResponseCache.unpack(malformed)).to.throw(FieldError);
   });
 
   it('clamps `forget` to the range of stored records', () => {

@@ -8,8 +8,8 @@ import { SupervisorServer } from '../../tui/cluster/terminals.js';
 import type { AttachedSupervisor } from '../../tui/cluster/types.js';
 
 describe('last CLI attached to a supervisor', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'concord-last-'));
-  const path = join(folder, 'socket');
+  const directory = mkdtempSync(join(tmpdir(), 'concord-last-'));
+  const path = join(directory, 'socket');
   let isStaying = false;
   const control = async () => {
     throw new Error('there are no nodes');
@@ -29,37 +29,37 @@ describe('last CLI attached to a supervisor', () => {
   after(() => {
     terminals.stopAccepting();
     terminals.closeConnections();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
-  async function attached(stay = false): Promise<AttachedSupervisor> {
-    const keeper = await connectToSupervisor(path, stay);
-    if (keeper === null) throw new Error('no supervisor is listening');
-    return keeper;
+  async function attach(stay = false): Promise<AttachedSupervisor> {
+    const supervisor = await connectToSupervisor(path, stay);
+    if (supervisor === null) throw new Error('no supervisor is listening');
+    return supervisor;
   }
 
   /** Resolves once the keeper says so. */
-  function told(keeper: AttachedSupervisor, last: boolean): Promise<void> {
+  function waitForLast(supervisor: AttachedSupervisor, last: boolean): Promise<void> {
     return new Promise((resolve) => {
-      const look = () => {
-        if (keeper.isLastAttached === last) resolve();
+      const check = () => {
+        if (supervisor.isLastAttached === last) resolve();
       };
-      keeper.watch(look);
-      look();
+      supervisor.watch(check);
+      check();
     });
   }
 
   it('tracks whether it is the last CLI as others attach and detach', async () => {
-    const first = await attached();
+    const first = await attach();
     expect(first.isLastAttached).to.equal(true);
-    const second = await attached();
+    const second = await attach();
     expect(second.isLastAttached).to.equal(false);
-    await told(first, false);
+    await waitForLast(first, false);
     await second.detach();
-    await told(first, true);
-    const up = await attached(true);
+    await waitForLast(first, true);
+    const up = await attach(true);
     await up.detach();
-    await told(first, false);
+    await waitForLast(first, false);
     await first.detach();
   });
 });

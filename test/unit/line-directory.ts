@@ -2,14 +2,14 @@
 import type { LineGrant, TakeMode } from '../../protocol/client/cache/actions.js';
 
 /** A value on its way to or from the shard. */
-export interface Sent {
+export interface VersionedValue {
   readonly value: Buffer | null;
   readonly version: number;
   /** 0: never. */
   readonly expire_left_ms: number;
 }
 
-interface Asked {
+interface TakeRequest {
   readonly session: number;
   readonly mode: TakeMode;
   readonly backup: number;
@@ -18,18 +18,18 @@ interface Asked {
 interface Row {
   value: Buffer | null;
   version: number;
-  until_ms: number;
+  expires_at_ms: number;
   /** Grants by session. */
   holders: Map<number, number>;
-  owned: boolean;
+  isOwned: boolean;
   backup: number;
   /** The owner's session is over, and its backup has not answered for it. */
-  orphan: boolean;
-  waiting: Asked[];
+  isOrphan: boolean;
+  waiting: TakeRequest[];
 }
 
 /** What it tells a session, in no order that could be relied on. */
-export type Told =
+export type ShardMessage =
   | { readonly kind: 'grant'; readonly key: string; readonly grant: LineGrant }
   | { readonly kind: 'recall'; readonly key: string; readonly grant: number; readonly to: 'S' | 'I' }
   | {
@@ -42,19 +42,19 @@ export type Told =
   /** It is not granted; or the shard could not say in time. */
   | { readonly kind: 'refused' | 'unanswered'; readonly key: string };
 
-export class Directory {
+export class FakeCacheShard {
   readonly rows = new Map<string, Row>();
   /** Commands there have been, by kind. */
   readonly commands = { take: 0, give: 0 };
-  readonly #tell: (session: number, what: Told) => void;
-  readonly #swept = new Set<number>();
+  readonly #notify: (session: number, message: ShardMessage) => void;
+  readonly #endedSessions = new Set<number>();
   /** Caches that may have copies of one line. */
   readonly #sharers_max: number;
   #index = 0;
   now_ms = 0;
 
-  constructor(tell: (session: number, what: Told) => void, sharers_max = Number.POSITIVE_INFINITY) {
-    this.#tell = tell;
+  constructor(notify: (session: number, message: ShardMessage) => void, sharers_max = Number.POSITIVE_INFINITY) {
+    this.#notify = notify;
     this.#sharers_max = sharers_max;
   }
 
@@ -64,55 +64,62 @@ export class Directory {
       row = {
         value: null,
         version: 0,
-        until_ms: Number.POSITIVE_INFINITY,
+        expires_at_ms: Number.POSITIVE_INFINITY,
         holders: new Map(),
-        owned: false,
+        isOwned: false,
         backup: 0,
-        orphan: false,
+        isOrphan: false,
         waiting: [],
       };
       this.rows.set(key, row);
     }
-    if (!row.owned && this.now_ms >= row.until_ms) {
+    if (!row.isOwned && this.now_ms >= row.expires_at_ms) {
       row.value = null;
       row.version++;
-      row.until_ms = Number.POSITIVE_INFINITY;
+      row.expires_at_ms = Number.POSITIVE_INFINITY;
     }
     return row;
   }
 
   take(session: number, key: string, mode: TakeMode, backup: number): void {
-    if (this.#swept.has(session)) return;
+    if (this.#endedSessions.has(session)) return;
     this.commands.take++;
     this.row(key).waiting.push({ session, mode, backup });
     this.#serve(key);
   }
 
-  give(session: number, key: string, grant: number, keep: 'I' | 'S' | 'E', backup: number, record: Sent | null): void {
-    if (this.#swept.has(session)) return;
+  give(
+    session: number,
+    key: string,
+    grant: number,
+    keep: 'I' | 'S' | 'E',
+    backup: number,
+    record: VersionedValue | null,
+  ): void {
+    if (this.#endedSessions.has(session)) return;
     this.commands.give++;
     const row = this.row(key);
-    if (row.holders.get(session) !== grant || row.orphan) return;
+    if (row.holders.get(session) !== grant || row.isOrphan) return;
     if (record !== null) this.#write(row, record);
     if (keep === 'E') {
       row.backup = backup;
-      this.#tell(session, { kind: 'flushed', key, grant, version: row.version, backup });
+      this.#notify(session, { kind: 'flushed', key, grant, version: row.version, backup });
       return;
     }
     if (keep === 'I') row.holders.delete(session);
-    row.owned = false;
+    row.isOwned = false;
     row.backup = 0;
     this.#serve(key);
   }
 
   /** A request is on its way into the log: whoever has to give something for it hears that now. */
-  foretell(session: number, key: string, mode: TakeMode): void {
+  recallEarly(session: number, key: string, mode: TakeMode): void {
     const row = this.row(key);
-    if (row.waiting.length === 0 && !row.orphan) this.#recall(key, session, mode);
+    if (row.waiting.length === 0 && !row.isOrphan) this.#recall(key, session, mode);
   }
 
   /** The backup of an owner that is gone answers for it; `record` null: it has nothing newer. */
-  recover(backup: number, owner: number, key: string, record: Sent | null): void {
+  recover(backup: number, owner: number, key: string, record: VersionedValue | null): void {
     const row = this.row(key);
     if (row.backup !== backup || !row.holders.has(owner)) return;
     if (record !== null && record.version > row.version) this.#write(row, record);
@@ -122,75 +129,75 @@ export class Directory {
 
   /** The session is over. */
   sweep(session: number): void {
-    this.#swept.add(session);
+    this.#endedSessions.add(session);
     for (const [key, row] of this.rows) {
-      row.waiting = row.waiting.filter((one) => one.session !== session);
+      row.waiting = row.waiting.filter((request) => request.session !== session);
       if (row.holders.has(session)) {
-        if (!row.owned) row.holders.delete(session);
+        if (!row.isOwned) row.holders.delete(session);
         else if (row.backup === 0) this.#free(row);
-        else row.orphan = true;
+        else row.isOrphan = true;
       }
       // Owner and backup are both gone: it opens as of its last flush.
-      if (row.orphan && this.#swept.has(row.backup)) this.#free(row);
+      if (row.isOrphan && this.#endedSessions.has(row.backup)) this.#free(row);
       this.#serve(key);
     }
   }
 
   /** Owned lines whose owners are gone, with the backups that have to answer. */
   orphans(): { key: string; owner: number; backup: number }[] {
-    return [...this.rows].flatMap(([key, { orphan, backup, holders }]) =>
-      orphan ? [...holders.keys()].map((owner) => ({ key, owner, backup })) : [],
+    return [...this.rows].flatMap(([key, { isOrphan, backup, holders }]) =>
+      isOrphan ? [...holders.keys()].map((owner) => ({ key, owner, backup })) : [],
     );
   }
 
   #serve(key: string): void {
     const row = this.row(key);
-    for (let first = row.waiting[0]; first !== undefined && !row.orphan; first = row.waiting[0]) {
+    for (let first = row.waiting[0]; first !== undefined && !row.isOrphan; first = row.waiting[0]) {
       const { session, mode, backup } = first;
       if (this.#recall(key, session, mode)) return;
       const others = row.holders.size - (row.holders.has(session) ? 1 : 0);
       row.waiting.shift();
-      const left = row.until_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, row.until_ms - this.now_ms);
+      const ttl_ms = row.expires_at_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, row.expires_at_ms - this.now_ms);
       const { value, version } = row;
-      const isAlone = mode === 'X' || (mode === 'E' && others === 0);
-      if (!isAlone && others >= this.#sharers_max) {
-        const grant = { grant: 0, state: 'S', value, version, expire_left_ms: left, backup: 0 } as const;
-        this.#tell(session, { kind: 'grant', key, grant });
+      const isExclusive = mode === 'X' || (mode === 'E' && others === 0);
+      if (!isExclusive && others >= this.#sharers_max) {
+        const grant = { grant: 0, state: 'S', value, version, expire_left_ms: ttl_ms, backup: 0 } as const;
+        this.#notify(session, { kind: 'grant', key, grant });
         continue;
       }
       const grant = ++this.#index;
       row.holders.set(session, grant);
-      row.owned = isAlone;
-      row.backup = row.owned ? backup : 0;
-      const state = row.owned ? 'E' : 'S';
-      this.#tell(session, {
+      row.isOwned = isExclusive;
+      row.backup = row.isOwned ? backup : 0;
+      const state = row.isOwned ? 'E' : 'S';
+      this.#notify(session, {
         kind: 'grant',
         key,
-        grant: { grant, state, value, version, expire_left_ms: left, backup: row.backup },
+        grant: { grant, state, value, version, expire_left_ms: ttl_ms, backup: row.backup },
       });
     }
   }
 
   /** Tells others what they have to give; false when it is nothing. */
   #recall(key: string, session: number, mode: TakeMode): boolean {
-    const { holders, owned } = this.row(key);
+    const { holders, isOwned } = this.row(key);
     const others = [...holders].filter(([holder]) => holder !== session);
-    if (others.length === 0 || (mode !== 'X' && !owned)) return false;
+    if (others.length === 0 || (mode !== 'X' && !isOwned)) return false;
     for (const [holder, grant] of others)
-      this.#tell(holder, { kind: 'recall', key, grant, to: mode === 'X' ? 'I' : 'S' });
+      this.#notify(holder, { kind: 'recall', key, grant, to: mode === 'X' ? 'I' : 'S' });
     return true;
   }
 
-  #write(row: Row, { value, version, expire_left_ms }: Sent): void {
+  #write(row: Row, { value, version, expire_left_ms }: VersionedValue): void {
     row.value = value;
     row.version = version;
-    row.until_ms = expire_left_ms === 0 ? Number.POSITIVE_INFINITY : this.now_ms + expire_left_ms;
+    row.expires_at_ms = expire_left_ms === 0 ? Number.POSITIVE_INFINITY : this.now_ms + expire_left_ms;
   }
 
   #free(row: Row): void {
     row.holders.clear();
-    row.owned = false;
+    row.isOwned = false;
     row.backup = 0;
-    row.orphan = false;
+    row.isOrphan = false;
   }
 }

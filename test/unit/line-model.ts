@@ -10,7 +10,7 @@ interface Hold {
   recalled: 0 | 1 | null;
 }
 
-export type Asked =
+export type LineRequest =
   | { readonly kind: 'S' | 'E' | 'X'; readonly backup: number }
   | {
       readonly kind: 'write';
@@ -23,12 +23,12 @@ export type Asked =
 /** Nobody asks: the value has expired, and copies have to come back first. */
 type Expiry = { readonly kind: 'expiry' };
 
-type Waiting = (Asked | Expiry) & { readonly session: number; readonly lane: number };
+type WaitingRequest = (LineRequest | Expiry) & { readonly session: number; readonly lane: number };
 
 /** [value, version]. */
-export type Known = readonly [number | null, number];
+export type ValueAndVersion = readonly [number | null, number];
 
-export class LineModel {
+export class CacheLineModel {
   value: number | null = null;
   version = 0;
   expires = 0;
@@ -37,59 +37,59 @@ export class LineModel {
   backup = 0;
   isOrphan = false;
   /** The version up to which the backup has written down what it had of the present owner. */
-  saved = 0;
-  waiting: Waiting[] = [];
+  savedVersion = 0;
+  waiting: WaitingRequest[] = [];
   /** What the entry under way brought about: outcomes of requests that had waited, and what caches are told. */
   settled: [session: number, lane: number, outcome: unknown][] = [];
-  told: unknown[] = [];
+  notifications: unknown[] = [];
   /** The greatest version that the key had whenever nothing was left of it: from there versions go on. */
-  #greatest = 0;
+  #highestVersion = 0;
   #index = 0;
   #time = 0;
   #moved = 0;
 
   /** The entry at `index` begins: time passes first. Copies that were granted before `moved` may count too long a life. */
-  begin(index: number, time: number, moved = 0): void {
-    Object.assign(this, { index, time, moved, settled: [], told: [] });
+  beginEntry(index: number, time: number, moved = 0): void {
+    Object.assign(this, { index, time, moved, settled: [], notifications: [] });
     this.#expire();
-    this.#rest();
+    this.#retireIfUnused();
   }
 
-  ask(session: number, lane: number, asked: Asked): unknown {
+  submit(session: number, lane: number, request: LineRequest): unknown {
     this.#expire();
-    this.waiting.push({ ...asked, session, lane });
+    this.waiting.push({ ...request, session, lane });
     this.#serve();
-    const own = this.settled.findIndex(([of, number]) => of === session && number === lane);
-    return own < 0 ? 'PENDING' : this.settled.splice(own, 1)[0]?.[2];
+    const position = this.settled.findIndex(([owner, number]) => owner === session && number === lane);
+    return position < 0 ? 'PENDING' : this.settled.splice(position, 1)[0]?.[2];
   }
 
-  give(session: number, grant: number, keep: 0 | 1 | 2, backup: number, record: Known | null): boolean {
-    const hold = this.holds.find((one) => one.session === session && one.grant === grant);
+  give(session: number, grant: number, keep: 0 | 1 | 2, backup: number, record: ValueAndVersion | null): boolean {
+    const hold = this.holds.find((item) => item.session === session && item.grant === grant);
     const owns = hold !== undefined && this.isExclusive;
     if (hold === undefined || this.isOrphan || (keep === 2 && !owns)) return false;
-    if (owns && record !== null && record[1] > this.saved) this.#set(record);
+    if (owns && record !== null && record[1] > this.savedVersion) this.#set(record);
     if (keep === 2) {
       this.backup = backup;
       return true;
     }
     if (owns && hold.recalled === 1) hold.recalled = null;
-    if (owns) Object.assign(this, { isExclusive: false, backup: 0, saved: 0 });
-    if (keep === 0) this.holds = this.holds.filter((one) => one !== hold);
+    if (owns) Object.assign(this, { isExclusive: false, backup: 0, savedVersion: 0 });
+    if (keep === 0) this.holds = this.holds.filter((item) => item !== hold);
     this.#serve();
     return true;
   }
 
   /** The backup writes down what it has of an owner that may live. */
-  save(session: number, owner: number, record: Known): number {
+  save(session: number, owner: number, record: ValueAndVersion): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     if (record[1] <= this.version) return 0;
     this.#set(record);
-    this.saved = record[1];
+    this.savedVersion = record[1];
     return 1;
   }
 
   /** The backup answers for an owner that is gone. It may know of that before the shard does. */
-  recover(session: number, owner: number, record: Known | null): number {
+  recover(session: number, owner: number, record: ValueAndVersion | null): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     const isNewer = record !== null && record[1] > this.version;
     if (isNewer) this.#set(record);
@@ -106,7 +106,7 @@ export class LineModel {
       if (this.backup === 0) this.#free();
       else {
         this.isOrphan = true;
-        if (!sessions.includes(this.backup)) this.told.push(['orphan', this.backup, owner.session]);
+        if (!sessions.includes(this.backup)) this.notifications.push(['orphan', this.backup, owner.session]);
       }
     }
     if (this.isOrphan && sessions.includes(this.backup)) {
@@ -118,7 +118,7 @@ export class LineModel {
   }
 
   abandon(session: number, lane: number): void {
-    this.waiting = this.waiting.filter((one) => one.session !== session || one.lane !== lane);
+    this.waiting = this.waiting.filter((item) => item.session !== session || item.lane !== lane);
     this.#serve();
   }
 
@@ -131,13 +131,13 @@ export class LineModel {
   }
 
   /** Of a key without a value that nobody holds or waits for, only its version is remembered. */
-  #rest(): void {
+  #retireIfUnused(): void {
     if (this.value !== null || this.holds.length > 0 || this.waiting.length > 0) return;
-    this.#greatest = Math.max(this.#greatest, this.version);
-    this.version = this.#greatest;
+    this.#highestVersion = Math.max(this.#highestVersion, this.version);
+    this.version = this.#highestVersion;
   }
 
-  #set([value, version]: Known): void {
+  #set([value, version]: ValueAndVersion): void {
     Object.assign(this, { value, version, expires: 0 });
   }
 
@@ -154,7 +154,7 @@ export class LineModel {
   }
 
   #free(): void {
-    Object.assign(this, { holds: [], isExclusive: false, backup: 0, isOrphan: false, saved: 0 });
+    Object.assign(this, { holds: [], isExclusive: false, backup: 0, isOrphan: false, savedVersion: 0 });
     this.#serve();
   }
 
@@ -163,14 +163,14 @@ export class LineModel {
     for (;;) {
       const [next] = this.waiting;
       if (next === undefined || this.isOrphan) {
-        this.#rest();
+        this.#retireIfUnused();
         return;
       }
       const isTake = next.kind === 'S' || next.kind === 'E' || next.kind === 'X';
       const others = this.holds.filter(({ session }) => !isTake || session !== next.session);
-      const isAlone = next.kind === 'X' || next.kind === 'write' || next.kind === 'expiry';
-      if (others.length > 0 && (isAlone || this.isExclusive)) {
-        for (const hold of others) this.#recall(hold, isAlone ? 0 : 1);
+      const needsExclusive = next.kind === 'X' || next.kind === 'write' || next.kind === 'expiry';
+      if (others.length > 0 && (needsExclusive || this.isExclusive)) {
+        for (const hold of others) this.#recall(hold, needsExclusive ? 0 : 1);
         return;
       }
       this.waiting.shift();
@@ -178,31 +178,31 @@ export class LineModel {
         this.#expire();
         continue;
       }
-      this.settled.push([next.session, next.lane, this.#done(next, others)]);
+      this.settled.push([next.session, next.lane, this.#execute(next, others)]);
     }
   }
 
   #recall(hold: Hold, keep: 0 | 1): void {
     if (hold.recalled !== null && hold.recalled <= keep) return;
     hold.recalled = keep;
-    this.told.push(['recall', hold.session, hold.grant, keep]);
+    this.notifications.push(['recall', hold.session, hold.grant, keep]);
   }
 
-  #done(asked: Exclude<Waiting, Expiry>, others: readonly Hold[]): unknown {
+  #execute(request: Exclude<WaitingRequest, Expiry>, others: readonly Hold[]): unknown {
     this.#expire();
-    if (asked.kind === 'read') return [this.value, this.version];
-    if (asked.kind === 'write') {
-      const present = this.value === null ? 0 : this.version;
-      if (asked.ifVersion !== null && asked.ifVersion !== present) return 'CONFLICT';
-      if (asked.value === null && this.value === null) return [this.version];
-      this.#set([asked.value, this.version + 1]);
-      this.expires = asked.value === null || asked.expire === 0 ? 0 : this.#time + asked.expire;
+    if (request.kind === 'read') return [this.value, this.version];
+    if (request.kind === 'write') {
+      const currentVersion = this.value === null ? 0 : this.version;
+      if (request.ifVersion !== null && request.ifVersion !== currentVersion) return 'CONFLICT';
+      if (request.value === null && this.value === null) return [this.version];
+      this.#set([request.value, this.version + 1]);
+      this.expires = request.value === null || request.expire === 0 ? 0 : this.#time + request.expire;
       return [this.version];
     }
-    this.isExclusive = asked.kind === 'X' || (asked.kind === 'E' && others.length === 0);
-    this.backup = this.isExclusive ? asked.backup : 0;
-    this.holds = [...others, { session: asked.session, grant: this.#index, recalled: null }];
-    const left = this.expires === 0 ? 0 : Math.max(1, this.expires - this.#time);
-    return [this.#index, this.isExclusive ? 2 : 1, [this.value, this.version, left, []], this.backup];
+    this.isExclusive = request.kind === 'X' || (request.kind === 'E' && others.length === 0);
+    this.backup = this.isExclusive ? request.backup : 0;
+    this.holds = [...others, { session: request.session, grant: this.#index, recalled: null }];
+    const ttl_ms = this.expires === 0 ? 0 : Math.max(1, this.expires - this.#time);
+    return [this.#index, this.isExclusive ? 2 : 1, [this.value, this.version, ttl_ms, []], this.backup];
   }
 }

@@ -9,32 +9,32 @@ import { createSemaphoreModel } from '../simulation/history/permits.js';
 import { holdHistory, permitsHistory } from './drawn-history.js';
 
 /** What is to be seen of a model: histories that it explains, and histories that it does not. */
-function judged<S, I, O>(
+function assertionsFor<S, I, O>(
   model: SequentialModel<S, I, O>,
-  history: (picture: string) => readonly HistoryOperation<I, O>[],
+  history: (diagram: string) => readonly HistoryOperation<I, O>[],
 ) {
-  const verdict = (picture: string) => checkLinearizable(model, history(picture));
+  const verdict = (diagram: string) => checkLinearizable(model, history(diagram));
   return {
-    passes: (picture: string) => expect(verdict(picture).explanation).to.equal(''),
-    fails: (picture: string) => expect(verdict(picture).verdict, picture).to.equal('violation'),
+    passes: (diagram: string) => expect(verdict(diagram).explanation).to.equal(''),
+    fails: (diagram: string) => expect(verdict(diagram).verdict, diagram).to.equal('violation'),
   };
 }
 
-const TWO_AT_ONCE = `
+const TWO_OWNERS = `
   a  [acquire a = 1]                   [release a = true]
   b                   [acquire b = 2]`;
-const TAKEN_AWAY = `
+const LOST_WITH_SESSION = `
   a  [acquire a = 1] [end a ?]
   b                            [acquire b = 2]`;
 
 describe('linearizability model of an owner-aware mutex', () => {
-  const { passes, fails } = judged(ownerAwareMutex, holdHistory);
+  const { passes, fails } = assertionsFor(ownerAwareMutex, holdHistory);
 
   it('allows one owner at a time', () => {
     passes(`
       a  [acquire a = 1]  [release a = true]
       b                   [acquire b        = 2] [release b = true]`);
-    fails(TWO_AT_ONCE);
+    fails(TWO_OWNERS);
     fails('a [acquire a = 1] [acquire a = 1]');
   });
 
@@ -50,7 +50,7 @@ describe('linearizability model of an owner-aware mutex', () => {
   });
 
   it("allows the lock to be lost once per session end, and not before the client's lease is in doubt", () => {
-    passes(TAKEN_AWAY);
+    passes(LOST_WITH_SESSION);
     fails(`
       a  [acquire a = 1]                    [end a ?]
       b                   [acquire b = 2]`);
@@ -77,21 +77,21 @@ describe('linearizability model of an owner-aware mutex', () => {
 });
 
 describe('linearizability model of a reentrant mutex', () => {
-  const { passes, fails } = judged(reentrantMutex(2), holdHistory);
+  const { passes, fails } = assertionsFor(reentrantMutex(2), holdHistory);
 
   it('allows the owner to reacquire the lock up to the limit', () => {
     passes('a [acquire a = 1] [acquire a = 1] [release a = true] [acquire a = 1]');
     fails('a [acquire a = 1] [acquire a = 1] [acquire a = 1]');
-    fails(TWO_AT_ONCE);
+    fails(TWO_OWNERS);
   });
 
   it('keeps the lock held until every acquire has a matching release', () => {
-    const half = `
+    const partlyReleased = `
       a  [acquire a = 1] [acquire a = 1] [release a = true]
       b                                                      [acquire b = 2]`;
-    fails(half);
+    fails(partlyReleased);
     passes(
-      half
+      partlyReleased
         .replace('[release a = true]', '[release a = true] [release a = true]')
         .replace('\n      b  ', '\n      b                      '),
     );
@@ -109,14 +109,14 @@ describe('linearizability model of a reentrant mutex', () => {
 });
 
 describe('linearizability model of a fenced mutex', () => {
-  const { passes, fails } = judged(fencedMutex, holdHistory);
+  const { passes, fails } = assertionsFor(fencedMutex, holdHistory);
 
   it("requires each new owner's token to exceed all earlier tokens", () => {
     passes('a [acquire a = 3] [release a = true] [acquire b = 7]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 3]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 2]');
-    passes(TAKEN_AWAY);
-    fails(TAKEN_AWAY.replace('b = 2', 'b = 1'));
+    passes(LOST_WITH_SESSION);
+    fails(LOST_WITH_SESSION.replace('b = 2', 'b = 1'));
   });
 
   it('accounts for tokens issued to acquires with an unknown outcome', () => {
@@ -129,12 +129,12 @@ describe('linearizability model of a fenced mutex', () => {
   });
 
   it('allows one owner at a time', () => {
-    fails(TWO_AT_ONCE);
+    fails(TWO_OWNERS);
   });
 });
 
 describe('linearizability model of a reentrant fenced mutex', () => {
-  const { passes, fails } = judged(reentrantFencedMutex(2), holdHistory);
+  const { passes, fails } = assertionsFor(reentrantFencedMutex(2), holdHistory);
 
   it('requires the same token for a reentrant acquire, and a higher token for a new hold', () => {
     passes('a [acquire a = 3] [acquire a = 3] [release a = true] [release a = true] [acquire b = 4]');
@@ -151,20 +151,21 @@ describe('linearizability model of a reentrant fenced mutex', () => {
 });
 
 describe('linearizability model of a lock with modes', () => {
-  const { passes, fails } = judged(multiModeLockModel, holdHistory);
-  const beside = (one: string, other: string, token: number) => `
-      a  [acquire a ${one} = 1]                              [release a = true]
-      b                         [acquire b ${other} = ${token}]`;
+  const { passes, fails } = assertionsFor(multiModeLockModel, holdHistory);
+  const overlappingHolds = (firstMode: string, secondMode: string, token: number) => `
+      a  [acquire a ${firstMode} = 1]                              [release a = true]
+      b                         [acquire b ${secondMode} = ${token}]`;
 
   it('allows mode s together with s or u, and no other combination', () => {
-    for (const [one, other] of ['ss', 'su', 'us'] as const) passes(beside(one ?? '', other ?? '', 1));
-    for (const [one, other] of ['uu', 'sx', 'ux', 'xs', 'xu', 'xx'] as const)
-      for (const token of [1, 2]) fails(beside(one ?? '', other ?? '', token));
+    for (const [firstMode, secondMode] of ['ss', 'su', 'us'] as const)
+      passes(overlappingHolds(firstMode ?? '', secondMode ?? '', 1));
+    for (const [firstMode, secondMode] of ['uu', 'sx', 'ux', 'xs', 'xu', 'xx'] as const)
+      for (const token of [1, 2]) fails(overlappingHolds(firstMode ?? '', secondMode ?? '', token));
   });
 
   it('requires the same token for all concurrent holders', () => {
-    fails(beside('s', 's', 2));
-    fails(beside('s', 'u', 2));
+    fails(overlappingHolds('s', 's', 2));
+    fails(overlappingHolds('s', 'u', 2));
   });
 
   it('requires a higher token when the lock enters or leaves mode x', () => {
@@ -202,13 +203,13 @@ describe('linearizability model of a lock with modes', () => {
 
   it('allows an unchanged token between shared holds, because an unseen client may have held the lock throughout', () => {
     passes('a [acquire a s = 1] [release a = true] [acquire b s = 1]');
-    passes(TAKEN_AWAY);
-    fails(TWO_AT_ONCE);
+    passes(LOST_WITH_SESSION);
+    fails(TWO_OWNERS);
   });
 });
 
 describe('linearizability model of a semaphore', () => {
-  const { passes, fails } = judged(createSemaphoreModel(2), permitsHistory);
+  const { passes, fails } = assertionsFor(createSemaphoreModel(2), permitsHistory);
 
   it('allows no more permits than the limit', () => {
     passes(`

@@ -14,8 +14,8 @@ function verdict<S, I, O>(model: SequentialModel<S, I, O>, history: readonly His
 }
 
 describe('linearizability model of a register', () => {
-  const passes = (picture: string) => expect(verdict(registerModel, registerHistory(picture))).to.equal('ok');
-  const fails = (picture: string) => expect(verdict(registerModel, registerHistory(picture))).to.equal('violation');
+  const passes = (diagram: string) => expect(verdict(registerModel, registerHistory(diagram))).to.equal('ok');
+  const fails = (diagram: string) => expect(verdict(registerModel, registerHistory(diagram))).to.equal('violation');
 
   it('accepts a read of the last written value', () => {
     passes(`
@@ -93,10 +93,10 @@ describe('linearizability model of a register', () => {
 });
 
 describe('linearizability model of a lock', () => {
-  const passes = (picture: string, may_expire = false) =>
-    expect(verdict(createLockModel({ may_expire }), lockHistory(picture))).to.equal('ok');
-  const fails = (picture: string, may_expire = false) =>
-    expect(verdict(createLockModel({ may_expire }), lockHistory(picture))).to.equal('violation');
+  const passes = (diagram: string, may_expire = false) =>
+    expect(verdict(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('ok');
+  const fails = (diagram: string, may_expire = false) =>
+    expect(verdict(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('violation');
 
   it('accepts a grant to the next client after a release', () => {
     passes(`
@@ -105,16 +105,16 @@ describe('linearizability model of a lock', () => {
   });
 
   it('rejects two holders at the same time, unless the first hold has expired', () => {
-    const both = `
+    const twoHolders = `
       a  [acquire = 1]                    [release 1 = true]
       b                 [acquire = 2]`;
-    fails(both);
-    fails(both, true);
-    const gone = `
+    fails(twoHolders);
+    fails(twoHolders, true);
+    const expired = `
       a  [acquire = 1]                    [release 1 = false]
       b                 [acquire = 2]`;
-    fails(gone);
-    passes(gone, true);
+    fails(expired);
+    passes(expired, true);
   });
 
   it('requires strictly increasing tokens', () => {
@@ -186,8 +186,8 @@ describe('linearizability model of a lock', () => {
 });
 
 describe('linearizability model of a set', () => {
-  const passes = (picture: string) => expect(verdict(createSetModel(), setHistory(picture))).to.equal('ok');
-  const fails = (picture: string) => expect(verdict(createSetModel(), setHistory(picture))).to.equal('violation');
+  const passes = (diagram: string) => expect(verdict(createSetModel(), setHistory(diagram))).to.equal('ok');
+  const fails = (diagram: string) => expect(verdict(createSetModel(), setHistory(diagram))).to.equal('violation');
 
   it('requires the set to contain exactly the elements that were added and not removed', () => {
     passes('a [add x = true] [add x = false] [contains x = true] [remove x = true] [remove x = false] [members =]');
@@ -221,23 +221,23 @@ describe('linearizability model of a set', () => {
 
 describe('linearizability model of key versions', () => {
   /** What is wrong with reads, one after the other, that were told this. */
-  const wrongWith = (...told: readonly VersionedValue[]) => {
+  const checkReads = (...results: readonly VersionedValue[]) => {
     const recorder = new HistoryRecorder<VersionedKeyInput, VersionedValue>();
-    for (const [i, version] of told.entries()) recorder.ok(recorder.call('a', 'key', { op: 'read' }, i), version, i);
+    for (const [i, version] of results.entries()) recorder.ok(recorder.call('a', 'key', { op: 'read' }, i), version, i);
     const { verdict, steps, explanation } = checkLinearizable(versionedKeyModel, recorder.history());
-    return { verdict, steps, says: explanation.split('\n')[1]?.trim() };
+    return { verdict, steps, reason: explanation.split('\n')[1]?.trim() };
   };
 
   it('detects a decreasing version, or two values for one version, without a search', () => {
-    expect(wrongWith({ value: 'new', version: 8 }, { value: 'old', version: 7 })).to.deep.equal({
+    expect(checkReads({ value: 'new', version: 8 }, { value: 'old', version: 7 })).to.deep.equal({
       verdict: 'violation',
       steps: 0,
-      says: '[1 .. 1 ms] a: read -> old (7), called after [0 .. 0 ms] a: read -> new (8)',
+      reason: '[1 .. 1 ms] a: read -> old (7), called after [0 .. 0 ms] a: read -> new (8)',
     });
-    expect(wrongWith({ value: 'one', version: 7 }, { value: 'another', version: 7 })).to.deep.equal({
+    expect(checkReads({ value: 'one', version: 7 }, { value: 'another', version: 7 })).to.deep.equal({
       verdict: 'violation',
       steps: 0,
-      says: '[1 .. 1 ms] a: read -> another (7), and [0 .. 0 ms] a: read -> one (7)',
+      reason: '[1 .. 1 ms] a: read -> another (7), and [0 .. 0 ms] a: read -> one (7)',
     });
   });
 });
@@ -255,10 +255,10 @@ describe('linearizability checker', () => {
 
   it('returns "undecided" at the step limit', () => {
     const history = registerHistory('a [write x =] [write y =] [read = x]');
-    const found = checkLinearizable(registerModel, history, { steps_max: 2 });
-    expect(found.verdict).to.equal('undecided');
-    expect(found.explanation).to.include('not decided within 2 steps');
-    expect(found.longest).to.have.length(2);
+    const result = checkLinearizable(registerModel, history, { steps_max: 2 });
+    expect(result.verdict).to.equal('undecided');
+    expect(result.explanation).to.include('not decided within 2 steps');
+    expect(result.longest).to.have.length(2);
   });
 
   it('reports a violation in one object even if another object is undecided', () => {

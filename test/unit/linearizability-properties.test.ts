@@ -17,82 +17,87 @@ import { type RegisterInput, type RegisterOutput, registerModel } from '../simul
 import { createSetModel, type SetInput, type SetOutput } from '../simulation/history/set.js';
 import { type VersionedKeyInput, type VersionedValue, versionedKeyModel } from '../simulation/history/versions.js';
 import {
-  type Atomic,
-  atomicLendingQueue,
-  atomicLock,
-  atomicQueue,
-  atomicRegister,
-  atomicSet,
-  atomicVersions,
-  explainable,
-  replays,
+  canReplay,
+  createLockSpec,
+  isLinearizableByBruteForce,
+  queueSpec,
+  redeliveryQueueSpec,
+  registerSpec,
+  type SequentialSpec,
+  setSpec,
+  versionedKeySpec,
 } from './atomic-objects.js';
-import { moves, played } from './played-history.js';
+import { anyHistorySteps, generateHistory } from './played-history.js';
 
 /** A model, the object it is a model of, and what clients ask that for and may be told. */
-interface Kind<S, A, I, O> {
+interface ModelCase<S, A, I, O> {
   readonly name: string;
   model(): SequentialModel<S, I, O>;
-  readonly atomic: Atomic<A, I, O>;
+  readonly atomic: SequentialSpec<A, I, O>;
   readonly input: fc.Arbitrary<I>;
   /** The input of the n-th call; `answers` came before. */
-  inputOf(input: I, n: number, answers: readonly O[]): I;
+  buildInput(input: I, n: number, results: readonly O[]): I;
   /** An answer, right or wrong. */
   output(input: I): fc.Arbitrary<O>;
   /** Longer ones take long to replay, 300 unless told otherwise. */
   readonly moves_max?: number;
   /** What is written down of a history. */
-  recorded?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
+  toRecorded?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
   /** False when the model does not check such histories. */
-  fits?(operations: readonly HistoryOperation<I, O>[]): boolean;
+  isSupported?(operations: readonly HistoryOperation<I, O>[]): boolean;
 }
 
-function keepsItsPromises<S, A, I, O>(kind: Kind<S, A, I, O>): void {
-  const { name, model, atomic, input, recorded = (operations) => operations } = kind;
+function testModel<S, A, I, O>(modelCase: ModelCase<S, A, I, O>): void {
+  const { name, model, atomic, input, toRecorded = (operations) => operations } = modelCase;
   it(`finds a linearization for every history of an atomic ${name}`, () => {
-    const play = moves(input, { clients: 6, moves_min: 0, moves_max: kind.moves_max ?? 300, trouble: 20 });
+    const schedule = anyHistorySteps(input, {
+      clients: 6,
+      moves_min: 0,
+      moves_max: modelCase.moves_max ?? 300,
+      trouble: 20,
+    });
     fc.assert(
-      fc.property(play, (moves) => {
-        const found = checkLinearizable(model(), recorded(played(atomic, moves, 6, kind.inputOf)));
-        expect(found.verdict, found.explanation).to.equal('ok');
-        expect(replays(atomic, found.longest), 'the linearization replays on the atomic object').to.equal(true);
+      fc.property(schedule, (moves) => {
+        const result = checkLinearizable(model(), toRecorded(generateHistory(atomic, moves, 6, modelCase.buildInput)));
+        expect(result.verdict, result.explanation).to.equal('ok');
+        expect(canReplay(atomic, result.longest), 'the linearization replays on the atomic object').to.equal(true);
       }),
       { numRuns: 200 },
     );
   });
 
   it(`agrees with a brute-force search on small valid and invalid histories of a ${name}`, () => {
-    const play = moves(input, { clients: 3, moves_min: 4, moves_max: 16, trouble: 30 });
-    const history = play.map((moves) => played(atomic, moves, 3, kind.inputOf));
+    const schedule = anyHistorySteps(input, { clients: 3, moves_min: 4, moves_max: 16, trouble: 30 });
+    const history = schedule.map((moves) => generateHistory(atomic, moves, 3, modelCase.buildInput));
     const tampered = history.chain((operations) => {
-      const answers = operations.map((operation) =>
-        isOk(operation) ? fc.option(kind.output(operation.input), { freq: 2 }) : fc.constant(null),
+      const results = operations.map((operation) =>
+        isOk(operation) ? fc.option(modelCase.output(operation.input), { freq: 2 }) : fc.constant(null),
       );
-      const changed = fc.tuple(...answers).map((outputs) => operations.map((one, i) => retold(one, outputs[i])));
-      return fc.oneof(fc.constant(operations), changed).map(recorded);
+      const changed = fc.tuple(...results).map((outputs) => operations.map((item, i) => withOutput(item, outputs[i])));
+      return fc.oneof(fc.constant(operations), changed).map(toRecorded);
     });
-    const seen = { ok: 0, violation: 0, undecided: 0 };
+    const verdictCounts = { ok: 0, violation: 0, undecided: 0 };
     fc.assert(
       fc.property(tampered, (operations) => {
-        fc.pre(kind.fits?.(operations) ?? true);
-        const found = checkLinearizable(model(), operations);
-        expect(found.verdict).to.equal(explainable(atomic, operations) ? 'ok' : 'violation');
-        seen[found.verdict]++;
+        fc.pre(modelCase.isSupported?.(operations) ?? true);
+        const result = checkLinearizable(model(), operations);
+        expect(result.verdict).to.equal(isLinearizableByBruteForce(atomic, operations) ? 'ok' : 'violation');
+        verdictCounts[result.verdict]++;
       }),
       { numRuns: 1500 },
     );
-    expect(Math.min(seen.ok, seen.violation), 'both verdicts occur').to.be.above(20);
+    expect(Math.min(verdictCounts.ok, verdictCounts.violation), 'both verdicts occur').to.be.above(20);
   });
 }
 
-function retold<I, O>(operation: HistoryOperation<I, O>, output: O | null | undefined): HistoryOperation<I, O> {
+function withOutput<I, O>(operation: HistoryOperation<I, O>, output: O | null | undefined): HistoryOperation<I, O> {
   return isOk(operation) && output !== null && output !== undefined ? { ...operation, output } : operation;
 }
 
 const value = fc.constantFrom('x', 'y', 'z');
 const token = fc.integer({ min: 1, max: 4 });
 
-const enqueues: Pick<Kind<unknown, unknown, QueueInput, QueueOutput>, 'input' | 'inputOf'> = {
+const queueInputs: Pick<ModelCase<unknown, unknown, QueueInput, QueueOutput>, 'input' | 'buildInput'> = {
   input: fc.constantFrom<QueueInput>(
     { op: 'enqueue', body: '' },
     { op: 'enqueue', body: '' },
@@ -100,15 +105,15 @@ const enqueues: Pick<Kind<unknown, unknown, QueueInput, QueueOutput>, 'input' | 
     { op: 'dequeue', wait_ms: 5 },
     { op: 'size' },
   ),
-  inputOf: (input, n) => (input.op === 'enqueue' ? { op: 'enqueue', body: `b${n}` } : input),
+  buildInput: (input, n) => (input.op === 'enqueue' ? { op: 'enqueue', body: `b${n}` } : input),
 };
 
 describe('linearizability checker on generated histories', () => {
-  keepsItsPromises({
-    ...enqueues,
+  testModel({
+    ...queueInputs,
     name: 'queue',
     model: () => atMostOnceQueueModel,
-    atomic: atomicQueue,
+    atomic: queueSpec,
     output: ({ op }): fc.Arbitrary<QueueOutput> => {
       const id = fc.integer({ min: 1, max: 4 });
       if (op === 'enqueue') return id;
@@ -118,13 +123,13 @@ describe('linearizability checker on generated histories', () => {
     },
   });
 
-  keepsItsPromises({
-    ...enqueues,
+  testModel({
+    ...queueInputs,
     name: 'queue with unconfirmed deliveries',
     model: () => redeliveringQueueModel,
-    atomic: atomicLendingQueue,
+    atomic: redeliveryQueueSpec,
     moves_max: 80,
-    recorded: lostUnlessKept,
+    toRecorded: markUnconfirmedAsUnknown,
     output: ({ op }): fc.Arbitrary<QueueOutput> => {
       const id = fc.integer({ min: 1, max: 4 });
       if (op === 'enqueue') return id;
@@ -135,16 +140,16 @@ describe('linearizability checker on generated histories', () => {
     },
   });
 
-  keepsItsPromises({
+  testModel({
     name: 'register',
     model: () => registerModel,
-    atomic: atomicRegister,
+    atomic: registerSpec,
     input: fc.oneof(
       fc.constant<RegisterInput>({ op: 'read' }),
       fc.record({ op: fc.constant<'write'>('write'), value }),
       fc.record({ op: fc.constant<'cas'>('cas'), expected: fc.option(value, { freq: 2 }), value }),
     ),
-    inputOf: (input) => input,
+    buildInput: (input) => input,
     output: ({ op }): fc.Arbitrary<RegisterOutput> => (op === 'cas' ? fc.boolean() : value),
   });
 
@@ -155,14 +160,14 @@ describe('linearizability checker on generated histories', () => {
     { op: 'cas', expected: null, value: null },
     { op: 'cas', expected: null, value: '' },
   );
-  keepsItsPromises({
+  testModel({
     name: 'key with versions',
     model: () => versionedKeyModel,
-    atomic: atomicVersions,
+    atomic: versionedKeySpec,
     input: versionsInput,
-    inputOf: (input, n, answers) => {
+    buildInput: (input, n, results) => {
       const value = 'value' in input && input.value !== null ? `v${n}` : null;
-      if (input.op === 'cas') return { ...input, expected: answers.at(-1)?.value ?? null, value };
+      if (input.op === 'cas') return { ...input, expected: results.at(-1)?.value ?? null, value };
       return input.op === 'write' ? { ...input, value } : input;
     },
     output: (): fc.Arbitrary<VersionedValue> =>
@@ -170,46 +175,48 @@ describe('linearizability checker on generated histories', () => {
   });
 
   for (const may_expire of [false, true]) {
-    keepsItsPromises({
+    testModel({
       name: may_expire ? 'lock that may expire' : 'lock',
       model: () => createLockModel({ may_expire }),
-      atomic: atomicLock(may_expire),
+      atomic: createLockSpec(may_expire),
       input: fc.oneof(
         fc.constant<LockInput>({ op: 'acquire' }),
         fc.record({ op: fc.constantFrom('release', 'check'), token }),
       ),
-      inputOf: (input, _, answers) => (input.op === 'release' ? release(input.token, answers) : input),
+      buildInput: (input, _, results) => (input.op === 'release' ? releaseInput(input.token, results) : input),
       output: ({ op }): fc.Arbitrary<LockOutput> => (op === 'acquire' ? token : fc.boolean()),
-      fits: (operations) => {
-        const given = operations.filter(isOk).map(({ output }) => output);
-        return operations.every(({ input }) => input.op !== 'release' || given.includes(input.token));
+      isSupported: (operations) => {
+        const issued = operations.filter(isOk).map(({ output }) => output);
+        return operations.every(({ input }) => input.op !== 'release' || issued.includes(input.token));
       },
     });
   }
 
-  keepsItsPromises({
+  testModel({
     name: 'set',
     model: createSetModel,
-    atomic: atomicSet,
+    atomic: setSpec,
     input: fc.oneof(
       fc.constant<SetInput>({ op: 'members' }),
       fc.record({ op: fc.constantFrom('add', 'remove', 'contains'), member: value }),
     ),
-    inputOf: (input) => input,
+    buildInput: (input) => input,
     output: ({ op }): fc.Arbitrary<SetOutput> => (op === 'members' ? fc.subarray(['x', 'y', 'z']) : fc.boolean()),
   });
 
   it('detects two swapped dequeue results anywhere in a history', () => {
-    const play = moves(enqueues.input, { clients: 6, moves_min: 100, moves_max: 600, trouble: 20 });
+    const schedule = anyHistorySteps(queueInputs.input, { clients: 6, moves_min: 100, moves_max: 600, trouble: 20 });
     fc.assert(
-      fc.property(play, fc.nat(), fc.nat(), (moves, i, j) => {
-        const history = played(atomicQueue, moves, 6, enqueues.inputOf);
+      fc.property(schedule, fc.nat(), fc.nat(), (moves, i, j) => {
+        const history = generateHistory(queueSpec, moves, 6, queueInputs.buildInput);
         const messages = history.filter(isOk).filter(({ output }) => typeof output === 'object' && output !== null);
         const first = messages[i % Math.max(1, messages.length)];
         const later = messages.filter(({ called }) => first !== undefined && called > first.returned);
         const second = later[j % Math.max(1, later.length)];
         fc.pre(first !== undefined && second !== undefined);
-        expect(checkLinearizable(atMostOnceQueueModel, swapped(history, first, second)).verdict).to.equal('violation');
+        expect(checkLinearizable(atMostOnceQueueModel, swapOutputs(history, first, second)).verdict).to.equal(
+          'violation',
+        );
       }),
       { numRuns: 200 },
     );
@@ -217,8 +224,8 @@ describe('linearizability checker on generated histories', () => {
 
   it('checks thousands of operations with almost no backtracking', () => {
     const options = { clients: 16, moves_min: 15_000, moves_max: 15_000, trouble: 10 };
-    const [play = []] = fc.sample(moves(enqueues.input, options), { seed: 1, numRuns: 1 });
-    const history = played(atomicQueue, play, options.clients, enqueues.inputOf);
+    const [schedule = []] = fc.sample(anyHistorySteps(queueInputs.input, options), { seed: 1, numRuns: 1 });
+    const history = generateHistory(queueSpec, schedule, options.clients, queueInputs.buildInput);
     expect(history).to.have.length.above(4500);
     const { verdict, steps } = checkLinearizable(atMostOnceQueueModel, history);
     expect(verdict).to.equal('ok');
@@ -231,49 +238,49 @@ describe('linearizability checker on generated histories', () => {
       recorder.call('w', 'it', { op: 'enqueue', body: `lost ${i}` }, 0);
       recorder.call('r', 'it', { op: 'dequeue' }, 0);
     }
-    const answers: [QueueInput, QueueOutput][] = [
+    const results: [QueueInput, QueueOutput][] = [
       [{ op: 'enqueue', body: 'a' }, 151],
       [{ op: 'enqueue', body: 'b' }, 152],
       [{ op: 'dequeue' }, { id: 152, body: 'b' }],
       [{ op: 'dequeue' }, null],
       [{ op: 'size' }, 40],
     ];
-    for (const [input, output] of answers) recorder.ok(recorder.call('c', 'it', input, 1), output, 1);
-    const right = checkLinearizable(atMostOnceQueueModel, recorder.history());
-    expect(right.verdict).to.equal('ok');
-    expect(right.steps).to.be.below(300 * 300);
+    for (const [input, output] of results) recorder.ok(recorder.call('c', 'it', input, 1), output, 1);
+    const valid = checkLinearizable(atMostOnceQueueModel, recorder.history());
+    expect(valid.verdict).to.equal('ok');
+    expect(valid.steps).to.be.below(300 * 300);
     recorder.ok(recorder.call('c', 'it', { op: 'size' }, 1), 151, 1);
     expect(checkLinearizable(atMostOnceQueueModel, recorder.history()).verdict).to.equal('violation');
   });
 });
 
 // Nobody releases a lock with a token that nobody was given.
-function release(pick: number, answers: readonly LockOutput[]): LockInput {
-  const given = answers.filter((answer) => typeof answer === 'number');
-  const token = given[pick % Math.max(1, given.length)];
+function releaseInput(pick: number, results: readonly LockOutput[]): LockInput {
+  const issued = results.filter((answer) => typeof answer === 'number');
+  const token = issued[pick % Math.max(1, issued.length)];
   return token === undefined ? { op: 'acquire' } : { op: 'release', token };
 }
 
 // A run ends when all messages are with somebody who keeps them. Without that, who had one for a while may as well have heard nothing; and who was
 // refused may have had one too.
-function lostUnlessKept(
+function markUnconfirmedAsUnknown(
   operations: readonly HistoryOperation<QueueInput, QueueOutput>[],
 ): readonly HistoryOperation<QueueInput, QueueOutput>[] {
-  const messageOf = (one: HistoryOperation<QueueInput, QueueOutput>) =>
-    isOk(one) && typeof one.output === 'object' ? one.output : null;
-  const kept = operations.map(messageOf).filter((message) => message !== null && !message.ended);
-  const isLost = (one: HistoryOperation<QueueInput, QueueOutput>) => {
-    const message = messageOf(one);
-    if (one.ending === 'refused') return one.input.op === 'dequeue';
-    return message?.ended === true && !kept.some((other) => other?.id === message.id);
+  const messageOf = (item: HistoryOperation<QueueInput, QueueOutput>) =>
+    isOk(item) && typeof item.output === 'object' ? item.output : null;
+  const confirmed = operations.map(messageOf).filter((message) => message !== null && !message.ended);
+  const isLost = (item: HistoryOperation<QueueInput, QueueOutput>) => {
+    const message = messageOf(item);
+    if (item.ending === 'refused') return item.input.op === 'dequeue';
+    return message?.ended === true && !confirmed.some((other) => other?.id === message.id);
   };
-  return operations.map((one) => {
-    const { client, object, input, call, called } = one;
-    return isLost(one) ? { client, object, input, call, called, ...UNKNOWN_ENDING } : one;
+  return operations.map((item) => {
+    const { client, object, input, call, called } = item;
+    return isLost(item) ? { client, object, input, call, called, ...UNKNOWN_ENDING } : item;
   });
 }
 
-function swapped<I, O>(
+function swapOutputs<I, O>(
   history: readonly HistoryOperation<I, O>[],
   first: OkOperation<I, O>,
   second: OkOperation<I, O>,

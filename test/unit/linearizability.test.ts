@@ -7,18 +7,18 @@ import type { QueueInput, QueueOutput } from '../simulation/history/queue-facts.
 import { queueHistory } from './drawn-history.js';
 
 describe('linearizability model of a queue', () => {
-  function check(picture: string) {
-    return checkLinearizable(atMostOnceQueueModel, queueHistory(picture));
+  function check(diagram: string) {
+    return checkLinearizable(atMostOnceQueueModel, queueHistory(diagram));
   }
 
   /** The picture can be explained. */
-  function passes(picture: string): void {
-    expect(check(picture)).to.include({ verdict: 'ok', explanation: '' });
+  function passes(diagram: string): void {
+    expect(check(diagram)).to.include({ verdict: 'ok', explanation: '' });
   }
 
   /** The picture cannot be explained; why. */
-  function fails(picture: string): string {
-    const { verdict, explanation } = check(picture);
+  function fails(diagram: string): string {
+    const { verdict, explanation } = check(diagram);
     expect(verdict).to.equal('violation');
     return explanation;
   }
@@ -71,11 +71,11 @@ describe('linearizability model of a queue', () => {
   });
 
   it('rejects a message that is delivered twice', () => {
-    const why = fails(`
+    const explanationText = fails(`
       w   [enqueue a = 1]
       r0       [dequeue = 1 a]
       r1         [dequeue = 1 a]`);
-    expect(why).to.include('r1 was given 1 a').and.include('and so was r0');
+    expect(explanationText).to.include('r1 was given 1 a').and.include('and so was r0');
   });
 
   it('rejects a delivery of a message that was never enqueued', () => {
@@ -83,10 +83,10 @@ describe('linearizability model of a queue', () => {
   });
 
   it('rejects a delivery of a message whose enqueue was rejected', () => {
-    const why = fails(`
+    const explanationText = fails(`
       w   [enqueue a !]
       r                 [dequeue = 1 a]`);
-    expect(why).to.include('the enqueue of which was refused');
+    expect(explanationText).to.include('the enqueue of which was refused');
   });
 
   it('requires that a rejected enqueue consumes no ID', () => {
@@ -110,21 +110,21 @@ describe('linearizability model of a queue', () => {
   });
 
   it('rejects an empty response while the queue definitely contains a message', () => {
-    const why = fails(`
+    const explanationText = fails(`
       w  [enqueue a = 1]                     [enqueue b = 2]
       r                  [dequeue = empty]                    [dequeue = 1 a]`);
-    expect(why.split('\n')).to.deep.equal([
+    expect(explanationText.split('\n')).to.deep.equal([
       'queue "it" is not linearizable:',
       '  r was told that it is empty at 41 ms, when the queue held at least 1',
     ]);
   });
 
   it('explains a violation with the longest valid prefix if counting messages does not reveal it', () => {
-    const why = fails(`
+    const explanationText = fails(`
       w   [enqueue a = 1]                     [enqueue b = 2]
       r0  [dequeue ?]
       r1                  [dequeue = empty]                    [dequeue = 1 a]`);
-    expect(why.split('\n')).to.deep.equal([
+    expect(explanationText.split('\n')).to.deep.equal([
       'queue "it" is not linearizable:',
       '  1 of 4 answers could be put in order:',
       '    [10 .. 24 ms] w: enqueue a -> 1',
@@ -190,11 +190,11 @@ describe('linearizability model of a queue', () => {
     });
 
     it('rejects a missing message if there is no unfinished dequeue', () => {
-      const why = fails(`
+      const explanationText = fails(`
         w   [enqueue a = 1] [enqueue b = 2]
         r0                  [dequeue !]
         r1                                    [dequeue = 2 b]`);
-      expect(why).to.include('r1 was given 2 b').and.include('held at least 1 ahead of it');
+      expect(explanationText).to.include('r1 was given 2 b').and.include('held at least 1 ahead of it');
     });
 
     it('rejects more missing messages than there are unfinished dequeues', () => {

@@ -7,17 +7,17 @@ import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { TAKE_MODE } from '../../protocol/services/cache.js';
-import { type Asked, LineModel } from './line-model.js';
-import { answer, Replica } from './replica.js';
-import { restless } from './restless-table.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { CacheLineModel, type LineRequest } from './line-model.js';
+import { responseOf, TestReplica } from './replica.js';
+import { rebuildingTable } from './restless-table.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
 const KEY = 'city';
 const SESSIONS = [1, 2, 3, 4];
 const EPOCH = 1_000_000;
 
 type Step =
-  | { readonly do: 'ask'; readonly of: number; readonly asked: Asked }
+  | { readonly do: 'ask'; readonly of: number; readonly asked: LineRequest }
   | {
       readonly do: 'give';
       readonly of: number;
@@ -38,7 +38,7 @@ type Step =
 const session = fc.constantFrom(...SESSIONS);
 const backup = fc.constantFrom(0, 0, ...SESSIONS);
 const value = fc.option(fc.nat(9), { nil: null });
-const asked: fc.Arbitrary<Asked> = fc.oneof(
+const asked: fc.Arbitrary<LineRequest> = fc.oneof(
   { weight: 3, arbitrary: fc.record({ kind: fc.constantFrom('S' as const, 'E' as const, 'X' as const), backup }) },
   fc.record({
     kind: fc.constant('write' as const),
@@ -46,7 +46,7 @@ const asked: fc.Arbitrary<Asked> = fc.oneof(
     ifVersion: fc.option(fc.nat(3), { nil: null }),
     expire: fc.constantFrom(0, 5),
   }),
-  fc.constant<Asked>({ kind: 'read' }),
+  fc.constant<LineRequest>({ kind: 'read' }),
 );
 const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 5, arbitrary: fc.record({ do: fc.constant('ask' as const), of: session, asked }) },
@@ -84,27 +84,27 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 /** A value as numbers tell it. */
-const bytesOf = (number: number | null): Buffer | null => (number === null ? null : encode(number));
+const encodeValue = (number: number | null): Buffer | null => (number === null ? null : encode(number));
 
 /** An outcome with its values as numbers. */
-function plain(outcome: unknown): unknown {
+function decodeOutcome(outcome: unknown): unknown {
   if (Buffer.isBuffer(outcome)) return decode(outcome);
-  return Array.isArray(outcome) ? outcome.map(plain) : outcome;
+  return Array.isArray(outcome) ? outcome.map(decodeOutcome) : outcome;
 }
 
 /** Both shards, and what their sessions have sent. */
-class Pair {
-  readonly real: Replica;
-  readonly model = new LineModel();
+class ShardAndModel {
+  readonly real: TestReplica;
+  readonly model = new CacheLineModel();
   readonly #lanes = new Map<number, number>();
   /** Sessions are never used again: each of the four is another one after its end. */
-  readonly #ids = new Map(SESSIONS.map((one) => [one, one]));
-  #next = 5;
+  readonly #ids = new Map(SESSIONS.map((item) => [item, item]));
+  #nextSessionId = 5;
   /** What clocks say at counted time 0; 0 before anybody has told. */
-  #wall = 0;
+  #wallOffset = 0;
   #moved = 0;
 
-  constructor(real: Replica) {
+  constructor(real: TestReplica) {
     this.real = real;
   }
 
@@ -112,116 +112,123 @@ class Pair {
     return this.#ids.get(of) ?? 0;
   }
 
-  do(one: Step): void {
+  applyStep(item: Step): void {
     const { real, model } = this;
-    if (one.do === 'wait') real.time += one.ms;
-    if (one.do === 'date' && this.#wall > 0 && one.ahead > 0) {
-      this.#wall += one.ahead;
+    if (item.do === 'wait') real.time += item.ms;
+    if (item.do === 'date' && this.#wallOffset > 0 && item.ahead > 0) {
+      this.#wallOffset += item.ahead;
       this.#moved = real.index + 1;
     }
-    if (one.do === 'date') this.#wall ||= EPOCH;
-    model.begin(real.index + 1, real.time + Math.max(0, this.#wall - EPOCH), this.#moved);
-    switch (one.do) {
+    if (item.do === 'date') this.#wallOffset ||= EPOCH;
+    model.beginEntry(real.index + 1, real.time + Math.max(0, this.#wallOffset - EPOCH), this.#moved);
+    switch (item.do) {
       case 'ask':
-        this.#ask(this.idOf(one.of), one.asked);
+        this.#submit(this.idOf(item.of), item.asked);
         break;
       case 'give': {
-        const id = this.idOf(one.of);
+        const id = this.idOf(item.of);
         const held = model.holds.find((hold) => hold.session === id)?.grant ?? 1;
-        const grant = one.stale ? held - 1 : held;
-        const record = one.value === undefined ? null : ([one.value, Math.max(1, model.version + one.ahead)] as const);
-        const told = record === null ? null : ([bytesOf(record[0]), record[1], 0, []] as const);
-        const kept = this.idOf(one.backup);
-        const applied = real.run(id, this.#lane(id), 'line.give', [[KEY, grant, one.keep, kept, told as never]]);
-        this.#same(applied, [model.give(id, grant, one.keep, kept, record)]);
+        const grant = item.stale ? held - 1 : held;
+        const record =
+          item.value === undefined ? null : ([item.value, Math.max(1, model.version + item.ahead)] as const);
+        const payload = record === null ? null : ([encodeValue(record[0]), record[1], 0, []] as const);
+        const backupId = this.idOf(item.backup);
+        const applied = real.run(id, this.#nextSequence(id), 'line.give', [
+          [KEY, grant, item.keep, backupId, payload as never],
+        ]);
+        this.#expectMatch(applied, [model.give(id, grant, item.keep, backupId, record)]);
         break;
       }
       case 'save': {
-        const [id, owner] = [this.idOf(one.of), this.idOf(one.owner)];
-        const record = [8, model.version + one.ahead] as const;
-        const told = [KEY, [encode(8), record[1], 0, []]] as const;
-        const applied = real.run(id, this.#lane(id), 'line.save', [owner, [told as never]]);
-        this.#same(applied, model.save(id, owner, record));
+        const [id, owner] = [this.idOf(item.of), this.idOf(item.owner)];
+        const record = [8, model.version + item.ahead] as const;
+        const payload = [KEY, [encode(8), record[1], 0, []]] as const;
+        const applied = real.run(id, this.#nextSequence(id), 'line.save', [owner, [payload as never]]);
+        this.#expectMatch(applied, model.save(id, owner, record));
         break;
       }
       case 'recover': {
-        const [id, owner] = [this.idOf(one.of), this.idOf(one.owner)];
-        const record = [7, model.version + one.ahead] as const;
-        const told = [KEY, [encode(7), record[1], 0, []]] as const;
-        const applied = real.run(id, this.#lane(id), 'line.recover', [owner, true, [told as never]]);
-        this.#same(applied, model.recover(id, owner, record));
+        const [id, owner] = [this.idOf(item.of), this.idOf(item.owner)];
+        const record = [7, model.version + item.ahead] as const;
+        const payload = [KEY, [encode(7), record[1], 0, []]] as const;
+        const applied = real.run(id, this.#nextSequence(id), 'line.recover', [owner, true, [payload as never]]);
+        this.#expectMatch(applied, model.recover(id, owner, record));
         break;
       }
       case 'sweep': {
-        const ended = one.sessions.map((of) => this.idOf(of));
+        const ended = item.sessions.map((of) => this.idOf(of));
         // Those without a lane here are swept only if somebody waits for their end.
         const known = new Set(real.machine.sessions());
         const applied = real.apply(encodeSweepEntry(1_000_000 + real.index, ended));
         model.sweep(ended.filter((id) => known.has(id)));
-        for (const of of one.sessions) this.#ids.set(of, this.#next++);
-        this.#same(applied, undefined);
+        for (const of of item.sessions) this.#ids.set(of, this.#nextSessionId++);
+        this.#expectMatch(applied, undefined);
         break;
       }
       case 'void': {
-        const waiting = model.waiting[one.at];
-        if (waiting === undefined || waiting.session === 0) return void this.#same(real.wait(0), undefined);
+        const waiting = model.waiting[item.at];
+        if (waiting === undefined || waiting.session === 0) return void this.#expectMatch(real.advance(0), undefined);
         const applied = real.run(waiting.session, waiting.lane, 'lane.void', []);
         model.abandon(waiting.session, waiting.lane);
-        this.#same(applied, 'VOID');
+        this.#expectMatch(applied, 'VOID');
         break;
       }
       case 'date':
-        this.#same(real.apply(encodeTimestampEntry(this.#wall + real.time, false)), undefined);
+        this.#expectMatch(real.apply(encodeTimestampEntry(this.#wallOffset + real.time, false)), undefined);
         break;
       case 'wait':
-        this.#same(real.wait(0), undefined);
+        this.#expectMatch(real.advance(0), undefined);
         break;
     }
   }
 
-  #ask(id: number, what: Asked): void {
+  #submit(id: number, request: LineRequest): void {
     const { real, model } = this;
-    const lane = this.#lane(id);
-    const about = { name: KEY };
+    const lane = this.#nextSequence(id);
+    const target = { name: KEY };
     const applied =
-      what.kind === 'read'
-        ? real.run(id, lane, 'line.read', [], about)
-        : what.kind === 'write'
+      request.kind === 'read'
+        ? real.run(id, lane, 'line.read', [], target)
+        : request.kind === 'write'
           ? real.run(
               id,
               lane,
               'line.write',
-              [bytesOf(what.value), what.expire, what.ifVersion === null ? null : ['version', what.ifVersion]],
-              about,
+              [
+                encodeValue(request.value),
+                request.expire,
+                request.ifVersion === null ? null : ['version', request.ifVersion],
+              ],
+              target,
             )
-          : real.run(id, lane, 'line.take', [TAKE_MODE[what.kind], this.idOf(what.backup)], about);
-    const backed = 'backup' in what ? { ...what, backup: this.idOf(what.backup) } : what;
-    this.#same(applied, model.ask(id, lane, backed));
+          : real.run(id, lane, 'line.take', [TAKE_MODE[request.kind], this.idOf(request.backup)], target);
+    const resolved = 'backup' in request ? { ...request, backup: this.idOf(request.backup) } : request;
+    this.#expectMatch(applied, model.submit(id, lane, resolved));
   }
 
-  #lane(id: number): number {
+  #nextSequence(id: number): number {
     const lane = (this.#lanes.get(id) ?? 0) + 1;
     this.#lanes.set(id, lane);
     return lane;
   }
 
-  #same(applied: ApplyResult, expected: unknown): void {
+  #expectMatch(applied: ApplyResult, expected: unknown): void {
     const { real, model } = this;
-    expect(plain(answer(applied.outcome))).to.deep.equal(expected);
-    expect(applied.settled.map(({ session: of, lane, outcome }) => [of, lane, plain(answer(outcome))])).to.deep.equal(
-      model.settled,
-    );
-    const told = applied.notices.map((notice) =>
+    expect(decodeOutcome(responseOf(applied.outcome))).to.deep.equal(expected);
+    expect(
+      applied.settled.map(({ session: of, lane, outcome }) => [of, lane, decodeOutcome(responseOf(outcome))]),
+    ).to.deep.equal(model.settled);
+    const payload = applied.notices.map((notice) =>
       'recall' in notice
         ? ['recall', notice.session, notice.recall[1], notice.recall[2]]
         : ['orphan', notice.session, notice.orphan[0]],
     );
-    expect(told).to.deep.equal(model.told);
-    const found = real.look('line.find', [], KEY) as unknown[] | null;
-    if (found === null) expect(model.state).to.deep.equal([0, 0, 0, [], 0]);
+    expect(payload).to.deep.equal(model.notifications);
+    const row = real.query('line.find', [], KEY) as unknown[] | null;
+    if (row === null) expect(model.state).to.deep.equal([0, 0, 0, [], 0]);
     else {
-      expect(found.slice(1, 6)).to.deep.equal(model.state);
-      expect(found[0]).to.equal(model.version);
+      expect(row.slice(1, 6)).to.deep.equal(model.state);
+      expect(row[0]).to.equal(model.version);
     }
   }
 }
@@ -230,8 +237,8 @@ describe('shard cache service under random operations', () => {
   it('returns the same results as the reference model', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
-        const pair = new Pair(new Replica(createShardMachine('s0')));
-        for (const one of steps) pair.do(one);
+        const pair = new ShardAndModel(new TestReplica(createShardMachine('s0')));
+        for (const item of steps) pair.applyStep(item);
       }),
       { numRuns: 150 },
     );
@@ -241,16 +248,16 @@ describe('shard cache service under random operations', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
         const log: [Buffer, number, ApplyResult][] = [];
-        const first = new Replica(createShardMachine('s0'));
+        const first = new TestReplica(createShardMachine('s0'));
         const apply = first.apply.bind(first);
         first.apply = (entry) => {
           const applied = apply(entry);
           log.push([entry, first.time, applied]);
           return applied;
         };
-        const pair = new Pair(first);
-        for (const one of steps) pair.do(one);
-        const stirred = createShardMachine('s0', new Tables(restless));
+        const pair = new ShardAndModel(first);
+        for (const item of steps) pair.applyStep(item);
+        const shuffled = createShardMachine('s0', new Tables(rebuildingTable));
         let tables = new Tables();
         let restarted = createShardMachine('s0', tables);
         log.forEach(([entry, time, applied], i) => {
@@ -258,14 +265,14 @@ describe('shard cache service under random operations', () => {
             const rows = rowsOf(tables);
             tables = new Tables();
             restarted = createShardMachine('s0', tables);
-            feedRows(rows, tables);
+            loadRows(rows, tables);
             restarted.onRestored(log[i - 1]?.[1] ?? 0);
           }
           const at = { index: i + 1, term: 1, time };
-          expect(stirred.applyEntry(entry, at)).to.deep.equal(applied);
+          expect(shuffled.applyEntry(entry, at)).to.deep.equal(applied);
           expect(restarted.applyEntry(entry, at)).to.deep.equal(applied);
         });
-        for (const other of [stirred, restarted]) {
+        for (const other of [shuffled, restarted]) {
           expect(other.fingerprint()).to.equal(first.machine.fingerprint());
           expect(other.deadline()).to.equal(first.machine.deadline());
           expect(other.resourceUsage()).to.deep.equal(first.machine.resourceUsage());

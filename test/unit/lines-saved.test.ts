@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { createShardMachine } from '../../node/services/machines.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
-import { Replica } from './replica.js';
+import { TestReplica } from './replica.js';
 
 const [OWNER, BACKUP, OTHER] = [1, 2, 3];
 
@@ -11,30 +11,30 @@ describe('cache line that its backup replica persists with `line.save`', () => {
   const record = (text: string, version: number): [Buffer, number, number, []] => [encode(text), version, 0, []];
 
   /** A shard in which OWNER has the line of `city` alone, and names BACKUP; and what it flushes, by its grant. */
-  function owned() {
-    const shard = new Replica(createShardMachine('s0'));
-    const [grant] = shard.ask(OWNER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'city' }) as [number];
+  function setUpOwnedLine() {
+    const shard = new TestReplica(createShardMachine('s0'));
+    const [grant] = shard.execute(OWNER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'city' }) as [number];
     const flush = (lane: number, text: string, version: number, keep: number = HOLD_STATE.E) =>
-      shard.ask(OWNER, lane, 'line.give', [['city', grant, keep, BACKUP, record(text, version)]]);
+      shard.execute(OWNER, lane, 'line.give', [['city', grant, keep, BACKUP, record(text, version)]]);
     const save = (lane: number, text: string, version: number, owner = OWNER) =>
-      shard.ask(BACKUP, lane, 'line.save', [owner, [['city', record(text, version)]]]);
-    const found = () => (shard.look('line.find', [], 'city') as number[]).slice(0, 3);
-    return { shard, flush, save, found };
+      shard.execute(BACKUP, lane, 'line.save', [owner, [['city', record(text, version)]]]);
+    const findLine = () => (shard.query('line.find', [], 'city') as number[]).slice(0, 3);
+    return { shard, flush, save, findLine };
   }
 
   it('leaves ownership with the owner, which may still be alive', () => {
-    const { shard, save, found } = owned();
+    const { shard, save, findLine } = setUpOwnedLine();
     expect(save(1, 'second', 2)).to.equal(1);
-    expect(found()).to.deep.equal([2, 2, OWNER]);
-    expect(shard.ask(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' })).to.equal('PENDING');
+    expect(findLine()).to.deep.equal([2, 2, OWNER]);
+    expect(shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' })).to.equal('PENDING');
   });
 
   it('applies a newer flush from the owner after ignoring an older flush', () => {
-    const { shard, flush, save } = owned();
+    const { shard, flush, save } = setUpOwnedLine();
     save(1, 'second', 2);
     expect(flush(2, 'first', 1)).to.deep.equal([true]);
     expect(flush(3, 'third', 3, HOLD_STATE.I)).to.deep.equal([true]);
-    const [, , [value, version]] = shard.ask(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
+    const [, , [value, version]] = shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,
       [Buffer, number],
@@ -43,10 +43,10 @@ describe('cache line that its backup replica persists with `line.save`', () => {
   });
 
   it('keeps the saved value if the owner relinquishes the cache line with an older version', () => {
-    const { shard, flush, save } = owned();
+    const { shard, flush, save } = setUpOwnedLine();
     save(1, 'second', 2);
     flush(2, 'first', 1, HOLD_STATE.I);
-    const [, , [value, version]] = shard.ask(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
+    const [, , [value, version]] = shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,
       [Buffer, number],
@@ -55,9 +55,9 @@ describe('cache line that its backup replica persists with `line.save`', () => {
   });
 
   it('ignores a save that does not come from the backup replica, or that names another owner', () => {
-    const { shard, save, found } = owned();
-    expect(shard.ask(OTHER, 1, 'line.save', [OWNER, [['city', record('x', 9)]]])).to.equal(0);
+    const { shard, save, findLine } = setUpOwnedLine();
+    expect(shard.execute(OTHER, 1, 'line.save', [OWNER, [['city', record('x', 9)]]])).to.equal(0);
     expect(save(1, 'x', 9, OTHER)).to.equal(0);
-    expect(found()[0]).to.equal(0);
+    expect(findLine()[0]).to.equal(0);
   });
 });

@@ -8,77 +8,77 @@ import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { CACHE_SERVICE, HOLD_STATE, LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/services/cache.js';
-import { answer, Replica } from './replica.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { responseOf, TestReplica } from './replica.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
 /** Sessions of three caches, and of a client that writes through the log. */
 const [N1, N2, N3, CLIENT] = [1, 2, 3, 4] as const;
 
-type Record = NonNullable<ArgumentOf<'line.give'>[number][4]>;
+type LineRecord = NonNullable<ArgumentOf<'line.give'>[number][4]>;
 
 describe('cache lines in a shard', () => {
-  let shard: Replica;
+  let shard: TestReplica;
   let lanes: Map<number, number>;
 
   beforeEach(() => {
-    shard = new Replica(createShardMachine('s0'));
+    shard = new TestReplica(createShardMachine('s0'));
     lanes = new Map();
   });
 
-  const lane = (session: number): number => {
+  const nextSequence = (session: number): number => {
     lanes.set(session, (lanes.get(session) ?? 0) + 1);
     return lanes.get(session) ?? 0;
   };
   const take = (session: number, mode: keyof typeof TAKE_MODE, backup = 0, key = 'city') =>
-    shard.run(session, lane(session), 'line.take', [TAKE_MODE[mode], backup], { name: key });
+    shard.run(session, nextSequence(session), 'line.take', [TAKE_MODE[mode], backup], { name: key });
   const give = (
     session: number,
     grant: number,
     keep: keyof typeof HOLD_STATE,
-    record: Record | null = null,
+    record: LineRecord | null = null,
     backup = 0,
-  ) => shard.run(session, lane(session), 'line.give', [['city', grant, HOLD_STATE[keep], backup, record]]);
-  const write = (what: unknown, condition: ArgumentOf<'line.write'>[2] = null, expire_ms = 0, name = 'city') => {
-    const number = lane(CLIENT);
-    const body = what === null ? null : encode(what);
+  ) => shard.run(session, nextSequence(session), 'line.give', [['city', grant, HOLD_STATE[keep], backup, record]]);
+  const write = (content: unknown, condition: ArgumentOf<'line.write'>[2] = null, expire_ms = 0, name = 'city') => {
+    const number = nextSequence(CLIENT);
+    const body = content === null ? null : encode(content);
     return shard.run(CLIENT, number, 'line.write', [body, expire_ms, condition], { name, confirmed: number - 1 });
   };
   const sweep = (...sessions: number[]) => shard.apply(encodeSweepEntry(1000, sessions));
-  const find = (key = 'city') => shard.look('line.find', [], key) as unknown[] | null;
+  const find = (key = 'city') => shard.query('line.find', [], key) as unknown[] | null;
   const value = (key = 'city'): unknown => {
-    const [bytes] = shard.ask(CLIENT, lane(CLIENT), 'line.read', [], { name: key }) as [Buffer | null];
+    const [bytes] = shard.execute(CLIENT, nextSequence(CLIENT), 'line.read', [], { name: key }) as [Buffer | null];
     return bytes === null ? null : decode(bytes);
   };
-  const recordOf = (text: string, version: number): Record => [encode(text), version, 0, []];
+  const recordOf = (text: string, version: number): LineRecord => [encode(text), version, 0, []];
 
   it("grants the first reader exclusive access, then shares the owner's written value with later readers", () => {
-    expect(answer(take(N1, 'E').outcome)).to.deep.equal([1, HOLD_STATE.E, [null, 0, 0, []], 0]);
-    const asked = take(N2, 'E');
-    expect(answer(asked.outcome)).to.equal('PENDING');
-    expect(asked.notices).to.deep.equal([{ session: N1, recall: ['city', 1, HOLD_STATE.S] }]);
-    const given = give(N1, 1, 'S', recordOf('Balikpapan', 1));
-    expect(answer(given.settled[0]?.outcome)).to.deep.equal([3, HOLD_STATE.S, recordOf('Balikpapan', 1), 0]);
+    expect(responseOf(take(N1, 'E').outcome)).to.deep.equal([1, HOLD_STATE.E, [null, 0, 0, []], 0]);
+    const request = take(N2, 'E');
+    expect(responseOf(request.outcome)).to.equal('PENDING');
+    expect(request.notices).to.deep.equal([{ session: N1, recall: ['city', 1, HOLD_STATE.S] }]);
+    const relinquished = give(N1, 1, 'S', recordOf('Balikpapan', 1));
+    expect(responseOf(relinquished.settled[0]?.outcome)).to.deep.equal([3, HOLD_STATE.S, recordOf('Balikpapan', 1), 0]);
     expect(find()?.slice(0, 5)).to.deep.equal([1, LINE_OWNERSHIP.shared, 0, 0, [N1, N2]]);
   });
 
   it('accepts keys with zero-width joiners in emoji and scripts, and rejects other invisible characters', () => {
     const names = ['👨\u200d👩\u200d👧', '❤️\u200d🔥', 'می\u200cخواهم', 'क्\u200dष'];
     for (const name of names) {
-      expect(answer(write(5, null, 0, name).outcome), name).to.deep.equal([1]);
+      expect(responseOf(write(5, null, 0, name).outcome), name).to.deep.equal([1]);
       expect([value(name), find(name)?.[0]], name).to.deep.equal([5, 1]);
     }
     for (const name of ['', 'a\nb', 'a\u200db', 'é\u200d', '\u200dé', 'é\u200d\u200dé', 'é\u202eé', 'é\u200bé'])
-      expect([answer(write(5, null, 0, name).outcome), answer(take(N1, 'E', 0, name).outcome)], name).to.deep.equal([
-        'INVALID',
-        'INVALID',
-      ]);
+      expect(
+        [responseOf(write(5, null, 0, name).outcome), responseOf(take(N1, 'E', 0, name).outcome)],
+        name,
+      ).to.deep.equal(['INVALID', 'INVALID']);
   });
 
   it('recalls all copies before granting a write, and serves requests in order', () => {
     take(N1, 'S');
     take(N2, 'S');
     expect(take(N3, 'X').notices.map(({ session }) => session)).to.deep.equal([N1, N2]);
-    expect(answer(take(N1, 'S').outcome), 'behind the writer').to.equal('PENDING');
+    expect(responseOf(take(N1, 'S').outcome), 'behind the writer').to.equal('PENDING');
     expect(give(N1, 1, 'I').settled).to.deep.equal([]);
     const last = give(N2, 2, 'I');
     expect(last.settled.map(({ session }) => session)).to.deep.equal([N3]);
@@ -88,31 +88,32 @@ describe('cache lines in a shard', () => {
   });
 
   it('predicts the recalls of a request before the request is committed', () => {
-    const coming = (session: number, mode: keyof typeof TAKE_MODE) => {
+    const predictRecalls = (session: number, mode: keyof typeof TAKE_MODE) => {
       const operation = CACHE_SERVICE.operations['line.take'].number;
       return shard.machine.predictNotices({ operation, session, name: 'city', body: encode([TAKE_MODE[mode], 0]) });
     };
-    expect(coming(N1, 'X')).to.deep.equal([]);
+    expect(predictRecalls(N1, 'X')).to.deep.equal([]);
     take(N1, 'X');
-    expect(coming(N1, 'X'), 'the requester is the owner').to.deep.equal([]);
-    expect(coming(N2, 'S')).to.deep.equal(coming(N3, 'S'));
-    expect(coming(N2, 'S')).to.deep.equal(take(N2, 'S').notices);
-    expect(coming(N3, 'X'), 'the request would be queued').to.deep.equal([]);
+    expect(predictRecalls(N1, 'X'), 'the requester is the owner').to.deep.equal([]);
+    expect(predictRecalls(N2, 'S')).to.deep.equal(predictRecalls(N3, 'S'));
+    expect(predictRecalls(N2, 'S')).to.deep.equal(take(N2, 'S').notices);
+    expect(predictRecalls(N3, 'X'), 'the request would be queued').to.deep.equal([]);
   });
 
   it('reports a recall on every `line.watch` until the cache relinquishes the cache line', () => {
     take(N1, 'X');
     take(N2, 'S');
-    for (let i = 0; i < 2; i++) expect(shard.look('line.watch', [N1])).to.deep.equal([[['city', 1, HOLD_STATE.S]], []]);
+    for (let i = 0; i < 2; i++)
+      expect(shard.query('line.watch', [N1])).to.deep.equal([[['city', 1, HOLD_STATE.S]], []]);
     give(N1, 1, 'S');
-    expect(shard.look('line.watch', [N1])).to.deep.equal([[], []]);
+    expect(shard.query('line.watch', [N1])).to.deep.equal([[], []]);
   });
 
   it('ignores a `line.give` that refers to an earlier grant', () => {
     take(N1, 'E');
     give(N1, 1, 'I');
     take(N1, 'E');
-    expect(answer(give(N1, 1, 'I', recordOf('late', 9)).outcome)).to.deep.equal([false]);
+    expect(responseOf(give(N1, 1, 'I', recordOf('late', 9)).outcome)).to.deep.equal([false]);
     expect(find()?.slice(0, 3)).to.deep.equal([0, LINE_OWNERSHIP.owned, N1]);
   });
 
@@ -121,10 +122,10 @@ describe('cache lines in a shard', () => {
     take(N3, 'S');
     expect(sweep(N1).notices).to.deep.equal([{ session: N2, orphan: [N1, 'city'] }]);
     expect(find()?.slice(1, 4)).to.deep.equal([LINE_OWNERSHIP.orphan, N1, N2]);
-    expect(shard.look('line.watch', [N2])).to.deep.equal([[], [[N1, 'city']]]);
-    const recovered = shard.run(N2, lane(N2), 'line.recover', [N1, true, [['city', recordOf('Samarinda', 5)]]]);
-    expect(answer(recovered.outcome)).to.equal(1);
-    expect(answer(recovered.settled[0]?.outcome)).to.deep.equal([4, HOLD_STATE.S, recordOf('Samarinda', 5), 0]);
+    expect(shard.query('line.watch', [N2])).to.deep.equal([[], [[N1, 'city']]]);
+    const recovered = shard.run(N2, nextSequence(N2), 'line.recover', [N1, true, [['city', recordOf('Samarinda', 5)]]]);
+    expect(responseOf(recovered.outcome)).to.equal(1);
+    expect(responseOf(recovered.settled[0]?.outcome)).to.deep.equal([4, HOLD_STATE.S, recordOf('Samarinda', 5), 0]);
   });
 
   it('reverts to the last flush and skips versions if both the owner and its backup replica fail', () => {
@@ -147,75 +148,75 @@ describe('cache lines in a shard', () => {
   });
 
   it('applies a conditional write through the Raft log, or returns the current value on a conflict', () => {
-    expect(answer(write('a', ['version', 0]).outcome)).to.deep.equal([1]);
-    const refused = write('b', ['version', 0]).outcome;
-    expect(refused).to.deep.include({ code: 'CONFLICT', details: { version: 1, value: encode('a') } });
-    expect(answer(write('b', ['value', encode('a')]).outcome)).to.deep.equal([2]);
-    expect(answer(write(null).outcome)).to.deep.equal([3]);
-    expect(answer(write(null).outcome), 'deleting a missing key does not change the version').to.deep.equal([3]);
+    expect(responseOf(write('a', ['version', 0]).outcome)).to.deep.equal([1]);
+    const rejection = write('b', ['version', 0]).outcome;
+    expect(rejection).to.deep.include({ code: 'CONFLICT', details: { version: 1, value: encode('a') } });
+    expect(responseOf(write('b', ['value', encode('a')]).outcome)).to.deep.equal([2]);
+    expect(responseOf(write(null).outcome)).to.deep.equal([3]);
+    expect(responseOf(write(null).outcome), 'deleting a missing key does not change the version').to.deep.equal([3]);
     expect(find(), 'the key has no row').to.equal(null);
-    expect(answer(write('c').outcome), 'the version continues').to.deep.equal([4]);
+    expect(responseOf(write('c').outcome), 'the version continues').to.deep.equal([4]);
   });
 
   it('expires a value in cluster time, but leaves the expiry of an owned cache line to the owner', () => {
     write('a', null, 50);
     expect(shard.machine.deadline()).to.equal(50);
-    shard.wait(49);
+    shard.advance(49);
     expect(value()).to.equal('a');
     take(N1, 'X');
-    shard.wait(10);
+    shard.advance(10);
     expect(find()?.[6], 'bytes').to.equal(encode('a').length);
     give(N1, 4, 'I', [null, 2, 0, []]);
     expect(value()).to.equal(null);
     write('b', null, 10);
-    shard.wait(10);
+    shard.advance(10);
     expect(find()).to.equal(null);
     expect(shard.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('restores a value whose expiry time exceeds the largest safe integer', () => {
     const tables = new Tables();
-    shard = new Replica(createShardMachine('s0', tables));
-    shard.wait(10);
+    shard = new TestReplica(createShardMachine('s0', tables));
+    shard.advance(10);
     write('a', null, Number.MAX_SAFE_INTEGER);
-    const [grant] = answer(take(N1, 'X').outcome) as [number];
+    const [grant] = responseOf(take(N1, 'X').outcome) as [number];
     give(N1, grant, 'I', [encode('b'), 2, Number.MAX_SAFE_INTEGER, []]);
     const rows = rowsOf(tables);
     const copy = new Tables();
-    shard = new Replica(createShardMachine('s0', copy));
-    feedRows(rows, copy);
+    shard = new TestReplica(createShardMachine('s0', copy));
+    loadRows(rows, copy);
     shard.machine.onRestored(10);
     expect(value()).to.equal('b');
   });
 
   it('returns the value without a grant at the sharer limit, and rejects new keys at the key limit', () => {
-    const small = { ...CACHE_LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
-    shard = new Replica(createShardMachine('s0', new Tables(), { lines: small }));
+    const tightLimits = { ...CACHE_LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
+    shard = new TestReplica(createShardMachine('s0', new Tables(), { lines: tightLimits }));
     write('a');
     take(N1, 'S');
-    expect(answer(take(N2, 'S').outcome)).to.deep.equal([0, HOLD_STATE.S, recordOf('a', 1), 0]);
+    expect(responseOf(take(N2, 'S').outcome)).to.deep.equal([0, HOLD_STATE.S, recordOf('a', 1), 0]);
     take(N1, 'X', 0, 'other');
-    expect(answer(write('c', null, 0, 'third').outcome)).to.equal('KEY_LIMIT');
-    expect(answer(take(N2, 'X', 0, 'third').outcome)).to.equal('KEY_LIMIT');
+    expect(responseOf(write('c', null, 0, 'third').outcome)).to.equal('KEY_LIMIT');
+    expect(responseOf(take(N2, 'X', 0, 'third').outcome)).to.equal('KEY_LIMIT');
   });
 
   it('lets a sharer upgrade to write access even at the limit of holds', () => {
-    shard = new Replica(
+    shard = new TestReplica(
       createShardMachine('s0', new Tables(), { lines: { ...CACHE_LINE_LIMITS, cache_holds_max: 1 } }),
     );
     take(N1, 'S');
-    expect(answer(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');
-    expect(answer(take(N1, 'X').outcome)).to.deep.equal([3, HOLD_STATE.E, [null, 0, 0, []], 0]);
+    expect(responseOf(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');
+    expect(responseOf(take(N1, 'X').outcome)).to.deep.equal([3, HOLD_STATE.E, [null, 0, 0, []], 0]);
   });
 
   it('lists keys in pages', () => {
     for (const key of ['b', 'a', 'ab', 'c']) write(1, null, 0, key);
     take(N1, 'X', 0, 'ab');
-    expect(shard.look('line.list', ['a*', '', 10])).to.deep.equal([
+    expect(shard.query('line.list', ['a*', '', 10])).to.deep.equal([
       ['a', 1, LINE_OWNERSHIP.free, 0, 0, 0],
       ['ab', 1, LINE_OWNERSHIP.owned, N1, 0, 0],
     ]);
-    expect((shard.look('line.list', ['', 'ab', 1]) as unknown[][])[0]?.[0]).to.equal('b');
+    expect((shard.query('line.list', ['', 'ab', 1]) as unknown[][])[0]?.[0]).to.equal('b');
   });
 
   it("lists keys by prefix, and marks the existence of an owned key's value as unknown", () => {
@@ -223,18 +224,18 @@ describe('cache lines in a shard', () => {
     take(N1, 'X', 0, 'ab');
     write(null, null, 0, 'ac');
     take(N1, 'X', 0, 'ad');
-    expect(shard.look('line.keys', ['a', '', 10])).to.deep.equal([
+    expect(shard.query('line.keys', ['a', '', 10])).to.deep.equal([
       ['a', true],
       ['ab', null],
       ['ad', null],
     ]);
-    expect(shard.look('line.keys', ['a', 'a', 1])).to.deep.equal([['ab', null]]);
-    expect(shard.look('line.keys', ['c', '', 10])).to.deep.equal([]);
+    expect(shard.query('line.keys', ['a', 'a', 1])).to.deep.equal([['ab', null]]);
+    expect(shard.query('line.keys', ['c', '', 10])).to.deep.equal([]);
   });
 
   it('compacts the value store by moving old values that lie among many overwritten values', () => {
     const values = new ValueStore();
-    shard = new Replica(createShardMachine('s0', new Tables(), {}, undefined, values));
+    shard = new TestReplica(createShardMachine('s0', new Tables(), {}, undefined, values));
     for (let i = 0; i < 6000; i++) write(i, null, 0, i % 100 === 0 ? `kept ${i}` : 'hot');
     const first = values.find('')?.firstReady()?.id ?? 0;
     expect(first).to.be.above(6000 - 4200);

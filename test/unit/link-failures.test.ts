@@ -5,7 +5,9 @@ import type { LinkFailure } from '../../protocol/node-state.js';
 
 describe('logging of peer link failures', () => {
   /** Records failures at the given times, and returns the causes that were logged. */
-  function logged(...events: readonly (readonly [at_ms: number, cause: LinkFailure['cause'] | 'up'])[]): string[] {
+  function loggedCauses(
+    ...events: readonly (readonly [at_ms: number, cause: LinkFailure['cause'] | 'up'])[]
+  ): string[] {
     let now = 0;
     const causes: string[] = [];
     const failures = new LinkFailures({ now: () => now } as Scheduler, {
@@ -21,14 +23,17 @@ describe('logging of peer link failures', () => {
   }
 
   it('logs a repeated cause once', () => {
-    expect(logged([0, 'dns'], [1000, 'dns'], [60_000, 'dns'])).to.deep.equal(['dns']);
+    expect(loggedCauses([0, 'dns'], [1000, 'dns'], [60_000, 'dns'])).to.deep.equal(['dns']);
   });
 
   it('defers logging a quickly changed cause until a later connection attempt', () => {
-    expect(logged([0, 'dns'], [100, 'timeout'], [200, 'refused'], [6000, 'refused'])).to.deep.equal(['dns', 'refused']);
+    expect(loggedCauses([0, 'dns'], [100, 'timeout'], [200, 'refused'], [6000, 'refused'])).to.deep.equal([
+      'dns',
+      'refused',
+    ]);
   });
 
   it('logs the same cause again after the link was up', () => {
-    expect(logged([0, 'dns'], [1000, 'up'], [6000, 'dns'])).to.deep.equal(['dns', 'dns']);
+    expect(loggedCauses([0, 'dns'], [1000, 'up'], [6000, 'dns'])).to.deep.equal(['dns', 'dns']);
   });
 });

@@ -4,7 +4,7 @@ import { StateLoader } from '../../node/checkpoints/loading.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { CheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 
-const HEAD = {} as CheckpointMetadata;
+const CHECKPOINT_METADATA = {} as CheckpointMetadata;
 
 class FakeReplica {
   readonly raft = { id: '', isLeader: false };
@@ -25,52 +25,52 @@ class FakeReplica {
 describe('state loading at startup', () => {
   const ids = ['s0', 's1', 's2', 's3', 'c'];
   let replicas: Record<string, FakeReplica>;
-  let loading: StateLoader;
-  let filled: string[];
-  let goOn: () => void;
-  let isOver: boolean;
+  let loader: StateLoader;
+  let loaded: string[];
+  let finishCurrent: () => void;
+  let isDone: boolean;
 
-  const one = (id: string) => replicas[id] as FakeReplica;
-  const real = (id: string) => one(id) as unknown as Replica;
+  const fakeReplica = (id: string) => replicas[id] as FakeReplica;
+  const asReplica = (id: string) => fakeReplica(id) as unknown as Replica;
 
   beforeEach(() => {
     replicas = Object.fromEntries(ids.map((id) => [id, new FakeReplica(id)]));
-    loading = new StateLoader(real('c'));
-    for (const id of ids) loading.add(real(id), HEAD);
-    filled = [];
-    isOver = false;
-    loading.loadAll(
+    loader = new StateLoader(asReplica('c'));
+    for (const id of ids) loader.add(asReplica(id), CHECKPOINT_METADATA);
+    loaded = [];
+    isDone = false;
+    loader.loadAll(
       (replica, _, done) => {
-        filled.push(replica.raft.id);
-        goOn = done;
+        loaded.push(replica.raft.id);
+        finishCurrent = done;
       },
       () => {
-        isOver = true;
+        isDone = true;
       },
     );
   });
 
   it('loads the coordination group first, then one Raft group at a time', () => {
-    expect(filled).to.deep.equal(['c']);
-    for (let i = 1; i < ids.length; i++) goOn();
-    expect(filled).to.deep.equal(['c', 's0', 's1', 's2', 's3']);
-    expect(isOver).to.equal(false);
-    goOn();
-    expect(isOver).to.equal(true);
+    expect(loaded).to.deep.equal(['c']);
+    for (let i = 1; i < ids.length; i++) finishCurrent();
+    expect(loaded).to.deep.equal(['c', 's0', 's1', 's2', 's3']);
+    expect(isDone).to.equal(false);
+    finishCurrent();
+    expect(isDone).to.equal(true);
   });
 
   it('prioritizes Raft groups with the most waiting requests, then those that the node leads', () => {
-    one('s1').raft.isLeader = true;
-    one('s2').readsWaiting = 2;
-    one('s3').commandsWaiting = 3;
-    for (let i = 1; i < ids.length; i++) goOn();
-    expect(filled).to.deep.equal(['c', 's3', 's2', 's1', 's0']);
+    fakeReplica('s1').raft.isLeader = true;
+    fakeReplica('s2').readsWaiting = 2;
+    fakeReplica('s3').commandsWaiting = 3;
+    for (let i = 1; i < ids.length; i++) finishCurrent();
+    expect(loaded).to.deep.equal(['c', 's3', 's2', 's1', 's0']);
   });
 
   it('suspends every replica, and reports it as pending until its state is loaded', () => {
-    expect(ids.map((id) => one(id).suspended)).to.not.include(false);
-    expect([loading.isPending(real('c')), loading.isPending(real('s0'))]).to.deep.equal([true, true]);
-    goOn();
-    expect([loading.isPending(real('c')), loading.isPending(real('s0'))]).to.deep.equal([false, true]);
+    expect(ids.map((id) => fakeReplica(id).suspended)).to.not.include(false);
+    expect([loader.isPending(asReplica('c')), loader.isPending(asReplica('s0'))]).to.deep.equal([true, true]);
+    finishCurrent();
+    expect([loader.isPending(asReplica('c')), loader.isPending(asReplica('s0'))]).to.deep.equal([false, true]);
   });
 });

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { openEntry } from './entries.js';
-import { envelopeOf } from './replica.js';
+import { commandEnvelope } from './replica.js';
 
 /** Those that are opened first: their ids are the indexes of these entries. */
 const SESSIONS = [1, 2, 3, 4];
@@ -17,13 +17,20 @@ const wait = fc.constantFrom(0, 5, 40, 1000);
 const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
   fc
     .tuple(session, argument, fence)
-    .map(([of, value, under]) => ({ of, name: name as OperationName, value: value as unknown, fence: under }));
+    .map(([sessionId, value, fenceText]) => ({
+      sessionId,
+      name: name as OperationName,
+      value: value as unknown,
+      fence: fenceText,
+    }));
 /** Tokens are indexes: some are of a holder, some too low, some of nobody yet. */
 const fence = fc.oneof(
   { weight: 9, arbitrary: fc.constant('') },
   {
     weight: 1,
-    arbitrary: fc.tuple(fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 90 })).map((of) => of.join(':')),
+    arbitrary: fc
+      .tuple(fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 90 }))
+      .map((sessionId) => sessionId.join(':')),
   },
 );
 const commands = fc.oneof(
@@ -57,33 +64,36 @@ const commands = fc.oneof(
   { weight: 2, arbitrary: command('sem.release', fc.tuple(owner, lock, fc.nat(3))) },
 );
 /** A command, sessions that expire, or nothing but time. */
-export type Step =
-  | { readonly of: number; readonly name: OperationName; readonly value: unknown; readonly fence: string }
+export type LockStep =
+  | { readonly sessionId: number; readonly name: OperationName; readonly value: unknown; readonly fence: string }
   | { readonly ids: number[] }
   | null;
-const step: fc.Arbitrary<Step> = fc.oneof(
-  { weight: 20, arbitrary: commands as fc.Arbitrary<Step> },
+const step: fc.Arbitrary<LockStep> = fc.oneof(
+  { weight: 20, arbitrary: commands as fc.Arbitrary<LockStep> },
   { weight: 1, arbitrary: fc.array(session, { maxLength: 2 }).map((ids) => ({ ids })) },
   { weight: 1, arbitrary: fc.constant(null) },
 );
 /** Steps, each with the time that passes before it, ms, and how far back it looks. */
-export const steps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
+export const lockSteps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
   maxLength: 120,
   size: 'max',
 });
 
 /** Entries from steps: numbers in order, but for a void, which may be about any number that was sent. First the sessions are opened. */
-export function lockEntries(list: readonly [Step, number, number][]): [Buffer, number][] {
+export function lockEntries(list: readonly [LockStep, number, number][]): [Buffer, number][] {
   const lanes = new Map<number, number>();
   const opened = SESSIONS.map((): [Buffer, number] => [openEntry('cli', 10_000), 0]);
-  const entries = list.map(([one, ms, back]): [Buffer, number] => {
-    if (one === null) return [encodeTickEntry(), ms];
-    if ('ids' in one) return [encodeExpireEntry(one.ids), ms];
-    const last = lanes.get(one.of) ?? 0;
-    const lane = one.name === 'lane.void' && last > 0 ? Math.max(1, last - back) : last + 1;
-    lanes.set(one.of, Math.max(last, lane));
-    const options = { confirmed: Math.max(0, lane - 1 - 4 * back), fence: one.fence };
-    return [encodeCommandEntry(envelopeOf('c', one.of, lane, one.name, one.value as never, options)), ms];
+  const entries = list.map(([action, ms, lag]): [Buffer, number] => {
+    if (action === null) return [encodeTickEntry(), ms];
+    if ('ids' in action) return [encodeExpireEntry(action.ids), ms];
+    const last = lanes.get(action.sessionId) ?? 0;
+    const lane = action.name === 'lane.void' && last > 0 ? Math.max(1, last - lag) : last + 1;
+    lanes.set(action.sessionId, Math.max(last, lane));
+    const options = { confirmed: Math.max(0, lane - 1 - 4 * lag), fence: action.fence };
+    return [
+      encodeCommandEntry(commandEnvelope('c', action.sessionId, lane, action.name, action.value as never, options)),
+      ms,
+    ];
   });
   return [...opened, ...entries];
 }

@@ -1,8 +1,8 @@
 /** What the model of the locks (lock-model.ts) keeps in its lists. */
 
-export interface Hold {
+export interface ModelHold {
   readonly lock: string;
-  readonly of: string;
+  readonly ownerKey: string;
   mode: number;
   count: number;
   readonly since: number;
@@ -11,27 +11,27 @@ export interface Hold {
   delay: number;
 }
 
-export interface Item {
+export interface ModelItem {
   readonly lock: string;
   readonly mode: number;
-  readonly conversion: boolean;
-  readonly covered: boolean;
+  readonly isConversion: boolean;
+  readonly isCovered: boolean;
 }
 
-export interface Request {
+export interface ModelRequest {
   readonly key: string;
   readonly session: number;
-  readonly of: string;
-  readonly place: number;
+  readonly ownerKey: string;
+  readonly position: number;
   readonly since: number;
   readonly deadline: number;
   readonly convert: boolean;
-  readonly items: readonly Item[];
+  readonly items: readonly ModelItem[];
   readonly hold: number;
   readonly delay: number;
 }
 
-export interface Asking {
+export interface AcquireArguments {
   readonly session: number;
   readonly lane: number;
   readonly owner: number;
@@ -43,12 +43,12 @@ export interface Asking {
   readonly convert: boolean;
 }
 
-export interface Edge {
-  readonly from: Request;
+export interface WaitEdge {
+  readonly from: ModelRequest;
   readonly to: string;
 }
 
-export const clash = (a: number, b: number): boolean => a + b > 3;
-export const sessionOf = (of: string): number => Number(of.split('/')[0]);
-export const ownerOf = (of: string): number => Number(of.split('/')[1]);
-export const byOwner = (a: string, b: string): number => sessionOf(a) - sessionOf(b) || ownerOf(a) - ownerOf(b);
+export const modesConflict = (a: number, b: number): boolean => a + b > 3;
+export const sessionOf = (ownerKey: string): number => Number(ownerKey.split('/')[0]);
+export const ownerOf = (ownerKey: string): number => Number(ownerKey.split('/')[1]);
+export const compareOwners = (a: string, b: string): number => sessionOf(a) - sessionOf(b) || ownerOf(a) - ownerOf(b);

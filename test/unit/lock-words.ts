@@ -12,12 +12,12 @@ import { Tables } from '../../node/services/tables.js';
 import type { ErrorDetails } from '../../protocol/errors.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { LOCK_MODES, type LockMode, lockModeName } from '../../protocol/services/locks.js';
-import { answer, envelopeOf, Replica } from './replica.js';
+import { commandEnvelope, responseOf, TestReplica } from './replica.js';
 
 /** A lock to ask for: 'k' exclusively, or with its mode, 'k:s'. */
-export type Wanted = string;
+export type LockSpec = string;
 
-export interface AcquireWords {
+export interface AcquireTestOptions {
   readonly owner?: number;
   readonly wait?: number;
   readonly hold?: number;
@@ -30,16 +30,19 @@ export interface AcquireWords {
 export class LockGroup {
   readonly tables: Tables;
   readonly coordination: CoordinationMachine;
-  readonly c: Replica;
+  readonly c: TestReplica;
   /** 'session/lane' -> what a pending command came to. */
   readonly settled = new Map<string, Outcome>();
   /** The same in the order in which it came about. */
-  readonly order: string[] = [];
+  readonly settleOrder: string[] = [];
 
-  constructor(limits: Partial<LockLimits> = {}, more: MachineLimits = {}) {
+  constructor(limits: Partial<LockLimits> = {}, machineLimits: MachineLimits = {}) {
     this.tables = new Tables();
-    this.coordination = createCoordinationMachine(this.tables, { locks: { ...LOCK_LIMITS, ...limits }, ...more });
-    this.c = new Replica(this.coordination.machine);
+    this.coordination = createCoordinationMachine(this.tables, {
+      locks: { ...LOCK_LIMITS, ...limits },
+      ...machineLimits,
+    });
+    this.c = new TestReplica(this.coordination.machine);
   }
 
   get locks() {
@@ -47,57 +50,57 @@ export class LockGroup {
   }
 
   /** Opens a session. */
-  session(client = 'cli'): Party {
-    const applied = this.note(this.c.run(0, 0, 'session.open', [client, 10_000]));
-    return new Party(this, answer(applied.outcome) as number);
+  openSession(client = 'cli'): LockSession {
+    const applied = this.recordOutcomes(this.c.run(0, 0, 'session.open', [client, 10_000]));
+    return new LockSession(this, responseOf(applied.outcome) as number);
   }
 
   /** Lets cluster time pass. */
   wait(ms: number): void {
-    this.note(this.c.wait(ms));
+    this.recordOutcomes(this.c.advance(ms));
   }
 
   /** Ends sessions as a leader does whose patience is over. */
-  expire(...parties: Party[]): void {
-    this.note(this.c.apply(encodeExpireEntry(parties.map(({ session }) => session))));
+  expire(...sessions: LockSession[]): void {
+    this.recordOutcomes(this.c.apply(encodeExpireEntry(sessions.map(({ session }) => session))));
   }
 
-  note(applied: ApplyResult): ApplyResult {
+  recordOutcomes(applied: ApplyResult): ApplyResult {
     for (const { session, lane, outcome } of applied.settled) {
       this.settled.set(`${session}/${lane}`, outcome);
-      this.order.push(`${session}/${lane}`);
+      this.settleOrder.push(`${session}/${lane}`);
     }
     return applied;
   }
 
   /** What `lock.find` tells, in words: holders as 'session/owner mode', the queue likewise. */
   lock(name: string): { token: number; holders: string[]; queue: string[] } | null {
-    const found = this.c.look('lock.find', [name]) as unknown[] | null;
+    const found = this.c.query('lock.find', [name]) as unknown[] | null;
     if (found === null) return null;
     const [, token, holders, queue] = found as [string, number, unknown[][], unknown[][]];
     return {
       token,
-      holders: holders.map(([session, , owner, mode]) => `${session}/${owner} ${letterOf(mode)}`),
-      queue: queue.map(([session, , owner, mode]) => `${session}/${owner} ${letterOf(mode)}`),
+      holders: holders.map(([session, , owner, mode]) => `${session}/${owner} ${modeLetter(mode)}`),
+      queue: queue.map(([session, , owner, mode]) => `${session}/${owner} ${modeLetter(mode)}`),
     };
   }
 
   /** Everything that locks keep has its limit told: what of that is kept now. */
-  kept(): Record<string, number> {
+  usage(): Record<string, number> {
     const holdings = Object.entries(this.coordination.machine.resourceUsage());
-    const ours = holdings.filter(([name]) => name.startsWith('lock') || name.startsWith('sema'));
-    return Object.fromEntries(ours.flatMap(([name, { held }]) => (held > 0 ? [[name, held]] : [])));
+    const lockUsage = holdings.filter(([name]) => name.startsWith('lock') || name.startsWith('sema'));
+    return Object.fromEntries(lockUsage.flatMap(([name, { held }]) => (held > 0 ? [[name, held]] : [])));
   }
 }
 
 /** Group `c`, and sessions of three in it. */
-export function threeParties(): { group: LockGroup; a: Party; b: Party; c: Party } {
+export function createThreeSessions(): { group: LockGroup; a: LockSession; b: LockSession; c: LockSession } {
   const group = new LockGroup();
-  return { group, a: group.session('anna'), b: group.session('bert'), c: group.session('cleo') };
+  return { group, a: group.openSession('anna'), b: group.openSession('bert'), c: group.openSession('cleo') };
 }
 
 /** A pending or finished command. */
-export class Asked {
+export class CommandHandle {
   readonly outcome: Outcome | undefined;
   readonly key: string;
   readonly #group: LockGroup;
@@ -109,31 +112,31 @@ export class Asked {
   }
 
   /** The value of a result, the code of a refusal, 'PENDING': as it is now. */
-  get now(): unknown {
-    return answer(this.#last);
+  get status(): unknown {
+    return responseOf(this.#currentOutcome);
   }
 
   /** The token of the first lock granted. */
   get token(): number {
-    const grants = this.now as [string, number, number][];
+    const grants = this.status as [string, number, number][];
     return grants[0]?.[2] ?? 0;
   }
 
   get details(): ErrorDetails {
-    return this.#last?.form === 'refusal' ? this.#last.details : {};
+    return this.#currentOutcome?.form === 'refusal' ? this.#currentOutcome.details : {};
   }
 
   get message(): string {
-    return this.#last?.form === 'refusal' ? this.#last.message : '';
+    return this.#currentOutcome?.form === 'refusal' ? this.#currentOutcome.message : '';
   }
 
-  get #last(): Outcome | undefined {
+  get #currentOutcome(): Outcome | undefined {
     return this.#group.settled.get(this.key) ?? this.outcome;
   }
 }
 
 /** A session and its commands. */
-export class Party {
+export class LockSession {
   readonly session: number;
   lane = 0;
   readonly #group: LockGroup;
@@ -143,55 +146,58 @@ export class Party {
     this.session = session;
   }
 
-  run<N extends OperationName>(name: N, argument: ArgumentOf<N>): Asked {
+  run<N extends OperationName>(name: N, argument: ArgumentOf<N>): CommandHandle {
     this.lane++;
-    const envelope = envelopeOf('c', this.session, this.lane, name, argument, { confirmed: this.lane - 1 });
-    return new Asked(this.#group, this.#group.note(this.#group.c.apply(encodeCommandEntry(envelope))));
+    const envelope = commandEnvelope('c', this.session, this.lane, name, argument, { confirmed: this.lane - 1 });
+    return new CommandHandle(
+      this.#group,
+      this.#group.recordOutcomes(this.#group.c.apply(encodeCommandEntry(envelope))),
+    );
   }
 
   /** `acquire('a', 'b:s', {wait: 100})`: owner 1, exclusively and without waiting unless said otherwise. */
-  acquire(...wanted: (Wanted | AcquireWords)[]): Asked {
-    const words = wanted.find((one): one is AcquireWords => typeof one !== 'string') ?? {};
-    const { owner = 1, wait = 0, hold = 0, delay = 0, birth = 0, note = '' } = words;
-    const locks = wanted.filter((one): one is Wanted => typeof one === 'string').map(wantedOf);
+  acquire(...spec: (LockSpec | AcquireTestOptions)[]): CommandHandle {
+    const options = spec.find((argument): argument is AcquireTestOptions => typeof argument !== 'string') ?? {};
+    const { owner = 1, wait = 0, hold = 0, delay = 0, birth = 0, note = '' } = options;
+    const locks = spec.filter((argument): argument is LockSpec => typeof argument === 'string').map(parseLockSpec);
     return this.run('lock.acquire', [owner, locks, wait, hold, delay, birth, note]);
   }
 
-  release(lock: string, { owner = 1, token = 0, count = 0 } = {}): Asked {
+  release(lock: string, { owner = 1, token = 0, count = 0 } = {}): CommandHandle {
     return this.run('lock.release', [owner, lock, token, count]);
   }
 
-  convert(wanted: Wanted, { owner = 1, wait = 0, birth = 0 } = {}): Asked {
-    const [lock, mode] = wantedOf(wanted);
+  convert(spec: LockSpec, { owner = 1, wait = 0, birth = 0 } = {}): CommandHandle {
+    const [lock, mode] = parseLockSpec(spec);
     return this.run('lock.convert', [owner, lock, mode, wait, birth]);
   }
 
-  revoke(lock: string, after = 0): Asked {
+  revoke(lock: string, after = 0): CommandHandle {
     return this.run('lock.revoke', [lock, after]);
   }
 
-  news(confirmed = 0, wait = 0): Asked {
+  pollEvents(confirmed = 0, wait = 0): CommandHandle {
     return this.run('lock.news', [confirmed, wait]);
   }
 
-  close(): Asked {
+  close(): CommandHandle {
     return this.run('session.close', [this.session]);
   }
 
   /** Gives up a pending command. */
-  giveUp({ key }: Asked): unknown {
+  cancel({ key }: CommandHandle): unknown {
     const lane = Number(key.split('/')[1]);
-    const envelope = envelopeOf('c', this.session, lane, 'lane.void', []);
-    return answer(this.#group.note(this.#group.c.apply(encodeCommandEntry(envelope))).outcome);
+    const envelope = commandEnvelope('c', this.session, lane, 'lane.void', []);
+    return responseOf(this.#group.recordOutcomes(this.#group.c.apply(encodeCommandEntry(envelope))).outcome);
   }
 }
 
 /** The mode, or '-' where there is none. */
-export function letterOf(mode: unknown): string {
+export function modeLetter(mode: unknown): string {
   return lockModeName(mode) ?? '-';
 }
 
-function wantedOf(wanted: Wanted): [string, number] {
-  const [lock = '', mode = 'x'] = wanted.split(':');
+function parseLockSpec(spec: LockSpec): [string, number] {
+  const [lock = '', mode = 'x'] = spec.split(':');
   return [lock, LOCK_MODES[mode as LockMode]];
 }

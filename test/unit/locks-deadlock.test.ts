@@ -2,10 +2,10 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { LockMode } from '../../protocol/services/locks.js';
-import { type Asked, LockGroup, type Party, threeParties } from './lock-words.js';
+import { type CommandHandle, createThreeSessions, LockGroup, type LockSession } from './lock-words.js';
 
 /** How one owner of a ring comes to wait for the next. */
-type Link =
+type CycleLink =
   /** The next one holds what this one asks for. */
   | { readonly by: 'hold'; readonly held: LockMode; readonly asked: LockMode }
   /** Both hold it, and this one wants it for itself. */
@@ -13,7 +13,7 @@ type Link =
   /** Nobody holds it, but the next one stands in front in line: it asks for this lock and, at once, for what it cannot have. */
   | { readonly by: 'line'; readonly front: LockMode; readonly asked: LockMode };
 
-const clashing = fc.constantFrom<[LockMode, LockMode][]>(
+const conflictingModes = fc.constantFrom<[LockMode, LockMode][]>(
   ['x', 's'],
   ['x', 'u'],
   ['x', 'x'],
@@ -21,11 +21,11 @@ const clashing = fc.constantFrom<[LockMode, LockMode][]>(
   ['u', 'x'],
   ['s', 'x'],
 );
-const hold = clashing.map(([held, asked]): Link => ({ by: 'hold', held, asked }));
-const conversion = fc.constantFrom('s' as const, 'u' as const).map((held): Link => ({ by: 'conversion', held }));
-const line = clashing.map(([front, asked]): Link => ({ by: 'line', front, asked }));
+const hold = conflictingModes.map(([held, asked]): CycleLink => ({ by: 'hold', held, asked }));
+const conversion = fc.constantFrom('s' as const, 'u' as const).map((held): CycleLink => ({ by: 'conversion', held }));
+const line = conflictingModes.map(([front, asked]): CycleLink => ({ by: 'line', front, asked }));
 /** Who comes last can be waited for only by what it holds. */
-const ring = fc.integer({ min: 2, max: 6 }).chain((length) =>
+const waitCycle = fc.integer({ min: 2, max: 6 }).chain((length) =>
   fc.record({
     links: fc.tuple(
       fc.array(fc.oneof(hold, conversion, line), { minLength: length - 1, maxLength: length - 1 }),
@@ -42,18 +42,18 @@ const ring = fc.integer({ min: 2, max: 6 }).chain((length) =>
 
 describe('deadlock detection', () => {
   it('fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests', () => {
-    let found = 0;
+    let deadlockCount = 0;
     fc.assert(
-      fc.property(ring, ({ links: [first, last], ages, sessions, converts, spare }) => {
+      fc.property(waitCycle, ({ links: [first, last], ages, sessions, converts, spare }) => {
         const links = [...first, last];
         const { length } = links;
         const group = new LockGroup();
-        const parties = Array.from({ length: sessions }, () => group.session());
-        const party = (i: number): Party => parties[i % sessions] as Party;
+        const openSessions = Array.from({ length: sessions }, () => group.openSession());
+        const sessionOf = (i: number): LockSession => openSessions[i % sessions] as LockSession;
         const births = new Map<number, number>();
-        const ask = (i: number, locks: string[], wait = 0): Asked => {
+        const acquireAs = (i: number, locks: string[], wait = 0): CommandHandle => {
           if (!births.has(i)) births.set(i, group.c.index + 1);
-          return party(i).acquire(...locks, { owner: 10 + i, wait });
+          return sessionOf(i).acquire(...locks, { owner: 10 + i, wait });
         };
         for (const i of ages) {
           const before = links[(i + length - 1) % length];
@@ -63,64 +63,65 @@ describe('deadlock detection', () => {
             ...(before?.by === 'conversion' ? [`lock${(i + length - 1) % length}:s`] : []),
             ...(own?.by === 'conversion' ? [`lock${i}:${own.held}`] : []),
           ];
-          if (held.length > 0) expect(ask(i, held).now).to.be.an('array');
+          if (held.length > 0) expect(acquireAs(i, held).status).to.be.an('array');
         }
-        const asked: Asked[] = [];
+        const asked: CommandHandle[] = [];
         for (let i = length - 1; i >= 0; i--) {
           const before = i > 0 ? links[i - 1] : undefined;
-          const own = links[i] as Link;
+          const own = links[i] as CycleLink;
           const front = before?.by === 'line' ? [`lock${i - 1}:${before.front}`] : [];
           const next = `lock${i}:${own.by === 'conversion' ? 'x' : own.asked}`;
           const single = own.by === 'conversion' && front.length === 0 && converts;
           asked[i] = single
-            ? party(i).convert(next, { owner: 10 + i, wait: 1000 })
-            : ask(i, [...front, next, ...(spare ? [`spare${i}`] : [])], 1000);
-          if (i > 0) expect(asked.slice(i).map(({ now }) => now)).to.deep.equal(Array(length - i).fill('PENDING'));
+            ? sessionOf(i).convert(next, { owner: 10 + i, wait: 1000 })
+            : acquireAs(i, [...front, next, ...(spare ? [`spare${i}`] : [])], 1000);
+          if (i > 0)
+            expect(asked.slice(i).map(({ status }) => status)).to.deep.equal(Array(length - i).fill('PENDING'));
         }
         const youngest = [...births].reduce((a, b) => (b[1] > a[1] ? b : a))[0];
-        const victims = asked.flatMap(({ now }, i) => (now === 'DEADLOCK' ? [i] : []));
+        const victims = asked.flatMap(({ status }, i) => (status === 'DEADLOCK' ? [i] : []));
         expect(victims, 'one victim, in the entry that closes the cycle').to.deep.equal([youngest]);
-        const { reason, birth, cycle } = (asked[youngest] as Asked).details;
-        const named = links.map((_, k) => {
+        const { reason, birth, cycle } = (asked[youngest] as CommandHandle).details;
+        const expectedCycle = links.map((_, k) => {
           const i = (youngest + k) % length;
-          return [party(i).session, 10 + i, `lock${i}`];
+          return [sessionOf(i).session, 10 + i, `lock${i}`];
         });
         expect(
-          (cycle as { session: number; owner: number; lock: string }[]).map((one) => [
-            one.session,
-            one.owner,
-            one.lock,
+          (cycle as { session: number; owner: number; lock: string }[]).map((edge) => [
+            edge.session,
+            edge.owner,
+            edge.lock,
           ]),
-        ).to.deep.equal(named);
+        ).to.deep.equal(expectedCycle);
         expect([reason, birth]).to.deep.equal(['cycle', births.get(youngest)]);
         // It lets go of all that it holds, and so do the others once they have had everything.
         const done = new Set([youngest]);
-        const letGo = (i: number): void => {
+        const releaseAll = (i: number): void => {
           for (const lock of [...links.keys()].flatMap((k) => [`lock${k}`, `spare${k}`])) {
-            const { now } = party(i).release(lock, { owner: 10 + i });
-            if (!Array.isArray(now)) expect(now).to.equal('NOT_HOLDER');
+            const { status } = sessionOf(i).release(lock, { owner: 10 + i });
+            if (!Array.isArray(status)) expect(status).to.equal('NOT_HOLDER');
           }
         };
-        letGo(youngest);
+        releaseAll(youngest);
         while (done.size < length) {
-          const next = asked.findIndex(({ now }, i) => !done.has(i) && Array.isArray(now));
+          const next = asked.findIndex(({ status }, i) => !done.has(i) && Array.isArray(status));
           expect(next, 'some waiting request has been granted').to.be.at.least(0);
           done.add(next);
-          letGo(next);
+          releaseAll(next);
         }
-        expect(group.kept()).to.deep.equal({});
-        found += group.locks.counts.deadlocks;
+        expect(group.usage()).to.deep.equal({});
+        deadlockCount += group.locks.counts.deadlocks;
       }),
       { numRuns: 1000 },
     );
-    expect(found).to.equal(1000);
+    expect(deadlockCount).to.equal(1000);
   });
 
   describe('in specific scenarios', () => {
-    let { group, a, b, c } = threeParties();
+    let { group, a, b, c } = createThreeSessions();
 
     beforeEach(() => {
-      ({ group, a, b, c } = threeParties());
+      ({ group, a, b, c } = createThreeSessions());
     });
 
     it('describes the cycle in both the error message and the error details', () => {
@@ -128,7 +129,7 @@ describe('deadlock detection', () => {
       b.acquire('blue');
       a.acquire('blue:s', { wait: 1000 });
       const closing = b.acquire('red:u', { wait: 1000 });
-      expect(closing.now).to.equal('DEADLOCK');
+      expect(closing.status).to.equal('DEADLOCK');
       expect(closing.message).to.equal(
         `deadlock cycle: bert (${b.session}/1) waits for red (u) blocked by anna (${a.session}/1), anna (${a.session}/1) waits for blue (s) blocked by bert (${b.session}/1)`,
       );
@@ -148,16 +149,16 @@ describe('deadlock detection', () => {
       b.acquire('blue');
       const younger = b.acquire('red', { wait: 1000 });
       const older = a.acquire('blue', { wait: 1000 });
-      expect([younger.now, older.now]).to.deep.equal(['DEADLOCK', 'PENDING']);
+      expect([younger.status, older.status]).to.deep.equal(['DEADLOCK', 'PENDING']);
       b.release('blue');
-      expect(older.now).to.deep.equal([['blue', 3, group.lock('blue')?.token]]);
+      expect(older.status).to.deep.equal([['blue', 3, group.lock('blue')?.token]]);
     });
 
     it('immediately grants a request that was queued only behind the victim', () => {
       a.acquire('red');
       const victim = b.acquire('green', 'red', { wait: 1000 });
       const closing = a.acquire('green:s', { wait: 1000 });
-      expect(victim.now).to.equal('DEADLOCK');
+      expect(victim.status).to.equal('DEADLOCK');
       expect(closing.outcome, 'not pending first').to.have.property('form', 'result');
       expect(group.lock('green')?.holders).to.deep.equal([`${a.session}/1 s`]);
     });
@@ -165,11 +166,11 @@ describe('deadlock detection', () => {
     it('does not report a deadlock if an owner waits behind its own request', () => {
       a.acquire('red');
       b.acquire('red', { wait: 1000 });
-      expect(a.acquire('red').now).to.be.an('array');
+      expect(a.acquire('red').status).to.be.an('array');
       a.acquire('blue:s');
       c.acquire('blue:s');
-      expect(a.acquire('blue', { wait: 1000 }).now).to.equal('PENDING');
-      expect(a.acquire('blue', { wait: 1000 }).now, 'a second request behind the first').to.equal('PENDING');
+      expect(a.acquire('blue', { wait: 1000 }).status).to.equal('PENDING');
+      expect(a.acquire('blue', { wait: 1000 }).status, 'a second request behind the first').to.equal('PENDING');
       expect(group.locks.counts.deadlocks).to.equal(0);
     });
 
@@ -177,8 +178,8 @@ describe('deadlock detection', () => {
       a.acquire('red');
       b.acquire('blue');
       a.acquire('blue', { wait: 1000 });
-      const refused = b.acquire('red', { wait: 1000 });
-      const birth = refused.details['birth'] as number;
+      const victimRequest = b.acquire('red', { wait: 1000 });
+      const birth = victimRequest.details['birth'] as number;
       b.release('blue');
       a.release('red');
       a.release('blue');
@@ -186,7 +187,7 @@ describe('deadlock detection', () => {
       a.acquire('red');
       b.acquire('blue', { birth });
       const young = a.acquire('blue', { wait: 1000 });
-      expect([b.acquire('red', { wait: 1000 }).now, young.now]).to.deep.equal(['PENDING', 'DEADLOCK']);
+      expect([b.acquire('red', { wait: 1000 }).status, young.status]).to.deep.equal(['PENDING', 'DEADLOCK']);
     });
 
     it('fails one request per cycle if one command closes two cycles', () => {
@@ -195,8 +196,8 @@ describe('deadlock detection', () => {
       c.acquire('blue:s');
       const first = b.acquire('red', { wait: 1000 });
       const second = c.acquire('red', { wait: 1000 });
-      expect(a.acquire('blue', { wait: 1000 }).now).to.equal('PENDING');
-      expect([first.now, second.now]).to.deep.equal(['DEADLOCK', 'DEADLOCK']);
+      expect(a.acquire('blue', { wait: 1000 }).status).to.equal('PENDING');
+      expect([first.status, second.status]).to.deep.equal(['DEADLOCK', 'DEADLOCK']);
       expect(group.locks.counts.deadlocks).to.equal(2);
     });
 
@@ -204,18 +205,18 @@ describe('deadlock detection', () => {
       a.acquire('shared:s');
       b.acquire('own');
       c.acquire('busy');
-      const passed = b.acquire('shared:u', 'busy', { wait: 1000 });
+      const overtaken = b.acquire('shared:u', 'busy', { wait: 1000 });
       a.acquire('own', { wait: 1000 });
-      expect(passed.now, 'it waits for c only').to.equal('PENDING');
-      expect(a.convert('shared:u').now).to.be.an('array');
-      expect(passed.now).to.equal('DEADLOCK');
+      expect(overtaken.status, 'it waits for c only').to.equal('PENDING');
+      expect(a.convert('shared:u').status).to.be.an('array');
+      expect(overtaken.status).to.equal('DEADLOCK');
     });
 
     it('returns WOULD_BLOCK instead of DEADLOCK for a request that does not wait', () => {
       a.acquire('red');
       b.acquire('blue');
       a.acquire('blue', { wait: 1000 });
-      expect(b.acquire('red').now).to.equal('WOULD_BLOCK');
+      expect(b.acquire('red').status).to.equal('WOULD_BLOCK');
     });
 
     it('immediately fails the second of two shared holders that both request an upgrade', () => {
@@ -223,24 +224,24 @@ describe('deadlock detection', () => {
       b.acquire('red:s');
       const first = b.convert('red', { wait: 1000 });
       const second = a.convert('red', { wait: 1000 });
-      expect([first.now, second.now]).to.deep.equal(['PENDING', 'DEADLOCK']);
+      expect([first.status, second.status]).to.deep.equal(['PENDING', 'DEADLOCK']);
       expect(second.details).to.deep.include({ reason: 'upgrade' });
       expect(second.details['cycle']).to.deep.equal([
         { session: a.session, owner: 1, lock: 'red', mode: 3, holds: 1 },
         { session: b.session, owner: 1, lock: 'red', mode: 3, holds: 1 },
       ]);
-      expect(a.acquire('red').now, 'also for an acquire that does not wait').to.equal('DEADLOCK');
+      expect(a.acquire('red').status, 'also for an acquire that does not wait').to.equal('DEADLOCK');
       a.release('red');
-      expect(first.now).to.deep.equal(['red', 3, group.lock('red')?.token]);
+      expect(first.status).to.deep.equal(['red', 3, group.lock('red')?.token]);
     });
 
     it('avoids an upgrade deadlock if the future writer acquires mode u first', () => {
       a.acquire('red:s');
       b.acquire('red:u');
-      expect(c.acquire('red:u').now, 'one at a time').to.equal('WOULD_BLOCK');
+      expect(c.acquire('red:u').status, 'one at a time').to.equal('WOULD_BLOCK');
       const upgrade = b.convert('red', { wait: 1000 });
       a.release('red');
-      expect(upgrade.now).to.be.an('array');
+      expect(upgrade.status).to.be.an('array');
     });
   });
 });

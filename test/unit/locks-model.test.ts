@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { LOCK_EVENT_KINDS } from '../../protocol/services/locks.js';
 import { LockModel } from './lock-model.js';
-import { type Asked, LockGroup, letterOf, type Party } from './lock-words.js';
+import { type CommandHandle, LockGroup, type LockSession, modeLetter } from './lock-words.js';
 
 type Step =
   | {
@@ -35,12 +35,12 @@ const party = fc.nat(3);
 const owner = fc.constantFrom(1, 1, 2);
 const lock = fc.constantFrom(...LOCKS.slice(0, 3));
 const mode = fc.constantFrom(1, 1, 2, 3, 3);
-const wanted = fc.uniqueArray(fc.tuple(lock, mode), { minLength: 1, maxLength: 3, selector: ([name]) => name });
+const requestedLocks = fc.uniqueArray(fc.tuple(lock, mode), { minLength: 1, maxLength: 3, selector: ([name]) => name });
 const ask = fc.record({
   do: fc.constant('ask' as const),
   party,
   owner,
-  locks: wanted,
+  locks: requestedLocks,
   wait: fc.constantFrom(0, 5, 30, 30, 100),
   hold: fc.constantFrom(0, 0, 0, 8),
   delay: fc.constantFrom(0, 0, 6),
@@ -72,7 +72,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.constant<Step>({ do: 'nothing' }) },
 );
 /** A crowd that only takes and waits, until most of it waits for each other. */
-const crowd = fc.array(
+const contendedSteps = fc.array(
   fc.record({
     do: fc.constant('ask' as const),
     party,
@@ -94,75 +94,77 @@ const crowd = fc.array(
 const steps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 1, 3, 7)), { maxLength: 120, size: 'max' });
 
 /** The real locks and the model, side by side. */
-class Both {
+class ServiceAndModel {
   readonly group = new LockGroup();
   readonly model = new LockModel();
-  readonly parties: Party[] = [];
+  readonly sessions: LockSession[] = [];
   /** Commands that were answered PENDING. */
-  readonly pending = new Map<string, Asked>();
-  readonly #highest = new Map<string, number>();
+  readonly pending = new Map<string, CommandHandle>();
+  readonly #highestTokens = new Map<string, number>();
 
   constructor() {
-    for (let i = 0; i < 4; i++) this.parties.push(this.group.session());
+    for (let i = 0; i < 4; i++) this.sessions.push(this.group.openSession());
   }
 
-  play([step, ms]: [Step, number]): void {
-    const { group, model, parties } = this;
+  applyStep([step, ms]: [Step, number]): void {
+    const { group, model, sessions } = this;
     group.c.time += ms;
-    model.begin(group.c.index + 1, group.c.time);
+    model.beginEntry(group.c.index + 1, group.c.time);
     group.settled.clear();
     switch (step.do) {
       case 'ask': {
-        const of = this.#party(step.party);
+        const client = this.#sessionAt(step.party);
         const [first = ['a', 1]] = step.locks;
         const real = step.convert
-          ? of.run('lock.convert', [step.owner, ...first, step.wait, step.birth])
-          : of.run('lock.acquire', [step.owner, step.locks, step.wait, step.hold, step.delay, step.birth, '']);
-        const plain = step.convert ? { hold: 0, delay: 0, locks: [first] } : {};
-        const told = model.ask({ ...step, session: of.session, lane: of.lane, ...plain });
-        expect(comparable(real)).to.deep.equal(told);
-        if (told === 'PENDING') this.pending.set(real.key, real);
+          ? client.run('lock.convert', [step.owner, ...first, step.wait, step.birth])
+          : client.run('lock.acquire', [step.owner, step.locks, step.wait, step.hold, step.delay, step.birth, '']);
+        const overrides = step.convert ? { hold: 0, delay: 0, locks: [first] } : {};
+        const reported = model.acquire({ ...step, session: client.session, lane: client.lane, ...overrides });
+        expect(toModelOutcome(real)).to.deep.equal(reported);
+        if (reported === 'PENDING') this.pending.set(real.key, real);
         break;
       }
       case 'release': {
-        const of = this.#party(step.party);
+        const client = this.#sessionAt(step.party);
         const found = group.lock(step.lock);
         const token = step.stale ? (found?.token ?? 7) - 1 : 0;
-        const real = of.release(step.lock, { owner: step.owner, token, count: step.count });
-        expect(real.now).to.deep.equal(model.release(of.session, step.owner, step.lock, token, step.count));
+        const real = client.release(step.lock, { owner: step.owner, token, count: step.count });
+        expect(real.status).to.deep.equal(model.release(client.session, step.owner, step.lock, token, step.count));
         break;
       }
       case 'revoke':
-        expect(this.#party(0).revoke(step.lock, step.after).now).to.deep.equal(model.revoke(step.lock, step.after));
+        expect(this.#sessionAt(0).revoke(step.lock, step.after).status).to.deep.equal(
+          model.revoke(step.lock, step.after),
+        );
         break;
       case 'cancel': {
-        const asked = [...this.pending.values()][step.which];
-        const of = parties.find(({ session }) => asked?.key.startsWith(`${session}/`));
-        if (asked === undefined || of === undefined) {
+        const request = [...this.pending.values()][step.which];
+        const client = sessions.find(({ session }) => request?.key.startsWith(`${session}/`));
+        if (request === undefined || client === undefined) {
           group.wait(0);
           break;
         }
         // Time has passed first: it may have come to its end by that.
-        const over = model.settled.find(([key]) => key === asked.key);
-        const came = of.giveUp(asked);
-        if (over === undefined) {
-          expect(came).to.equal('VOID');
-          model.giveUp(asked.key);
-          this.pending.delete(asked.key);
+        const alreadySettled = model.settled.find(([key]) => key === request.key);
+        const outcome = client.cancel(request);
+        if (alreadySettled === undefined) {
+          expect(outcome).to.equal('VOID');
+          model.cancel(request.key);
+          this.pending.delete(request.key);
         }
         break;
       }
       case 'end': {
-        const ended = step.parties.map((i) => this.#party(i));
+        const ended = step.parties.map((i) => this.#sessionAt(i));
         group.expire(...ended);
         model.endSessions(ended.map(({ session }) => session));
         for (const [key] of this.pending)
           if (ended.some(({ session }) => key.startsWith(`${session}/`))) this.pending.delete(key);
         this.#compare();
-        for (const one of ended) {
-          model.begin(group.c.index + 1, group.c.time);
+        for (const item of ended) {
+          model.beginEntry(group.c.index + 1, group.c.time);
           group.settled.clear();
-          parties[parties.indexOf(one)] = group.session();
+          sessions[sessions.indexOf(item)] = group.openSession();
           this.#compare();
         }
         return;
@@ -176,28 +178,28 @@ class Both {
 
   /** All that is held and waited for comes to its end; the locks have to be as if nothing had ever been. */
   close(): void {
-    for (const { session } of this.parties) {
-      const told = this.parties.find((one) => one.session === session)?.news().now as unknown[][];
-      expect(told.map(([, ...row]) => row)).to.deep.equal(this.model.news.get(session) ?? []);
+    for (const { session } of this.sessions) {
+      const reported = this.sessions.find((item) => item.session === session)?.pollEvents().status as unknown[][];
+      expect(reported.map(([, ...row]) => row)).to.deep.equal(this.model.events.get(session) ?? []);
     }
-    this.group.expire(...this.parties);
+    this.group.expire(...this.sessions);
     this.group.wait(1000);
-    expect(this.group.kept()).to.deep.equal({});
+    expect(this.group.usage()).to.deep.equal({});
     expect(this.group.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
     expect(this.group.locks.lowestHeldToken(500)).to.equal(501);
   }
 
-  #party(i: number): Party {
-    return this.parties[i] as Party;
+  #sessionAt(i: number): LockSession {
+    return this.sessions[i] as LockSession;
   }
 
   #compare(): void {
     const { group, model } = this;
     const real = [...group.settled.keys()].filter((key) => this.pending.has(key));
-    for (const [key, came] of model.settled) {
-      const asked = this.pending.get(key);
-      if (asked === undefined) continue;
-      expect(comparable(asked), key).to.deep.equal(came);
+    for (const [key, outcome] of model.settled) {
+      const request = this.pending.get(key);
+      if (request === undefined) continue;
+      expect(toModelOutcome(request), key).to.deep.equal(outcome);
       this.pending.delete(key);
     }
     expect(
@@ -207,36 +209,36 @@ class Both {
     let lowest = group.c.index + 1;
     for (const name of LOCKS) {
       const found = group.lock(name);
-      expect(found, name).to.deep.equal(model.lock(name));
+      expect(found, name).to.deep.equal(model.describeLock(name));
       if (found === null) continue;
-      expect(found.token).to.be.at.least(this.#highest.get(name) ?? 0);
-      this.#highest.set(name, found.token);
+      expect(found.token).to.be.at.least(this.#highestTokens.get(name) ?? 0);
+      this.#highestTokens.set(name, found.token);
       if (found.holders.length > 0) lowest = Math.min(lowest, found.token);
       const modes = found.holders.map((holder) => holder.slice(-1)).join('');
       expect(modes, "the holders' modes are compatible").to.match(/^(x|s*u?s*)$/);
     }
     expect(group.locks.lowestHeldToken(group.c.index), 'the low-water mark is the lowest held token').to.equal(lowest);
-    expect(model.hasCircle(), 'no deadlock remains').to.equal(false);
-    expect(model.hasIdleWaiter(), 'no waiting request is grantable').to.equal(false);
+    expect(model.hasCycle(), 'no deadlock remains').to.equal(false);
+    expect(model.hasGrantableWaiter(), 'no waiting request is grantable').to.equal(false);
   }
 }
 
 /** An outcome as the model gives it. */
-function comparable(asked: Asked): unknown {
-  if (asked.now !== 'DEADLOCK') return asked.now;
-  const cycle = asked.details['cycle'] as { session: number; owner: number }[];
-  return ['DEADLOCK', asked.details['reason'], cycle.map(({ session, owner: number }) => `${session}/${number}`)];
+function toModelOutcome(request: CommandHandle): unknown {
+  if (request.status !== 'DEADLOCK') return request.status;
+  const cycle = request.details['cycle'] as { session: number; owner: number }[];
+  return ['DEADLOCK', request.details['reason'], cycle.map(({ session, owner: number }) => `${session}/${number}`)];
 }
 
 describe('lock service under random operations', () => {
   it('matches the reference model and maintains its invariants', () => {
     expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
-    expect(letterOf(3)).to.equal('x');
+    expect(modeLetter(3)).to.equal('x');
     fc.assert(
       fc.property(steps, (list) => {
-        const both = new Both();
-        for (const one of list) both.play(one);
-        both.close();
+        const pair = new ServiceAndModel();
+        for (const item of list) pair.applyStep(item);
+        pair.close();
       }),
       { numRuns: 120 },
     );
@@ -244,9 +246,9 @@ describe('lock service under random operations', () => {
 
   it('detects exactly the real deadlocks among many owners', () => {
     fc.assert(
-      fc.property(crowd, (list) => {
-        const both = new Both();
-        for (const one of list) both.play([one, 0]);
+      fc.property(contendedSteps, (list) => {
+        const pair = new ServiceAndModel();
+        for (const item of list) pair.applyStep([item, 0]);
       }),
       { numRuns: 60 },
     );

@@ -3,17 +3,17 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { lockEntries, steps } from './lock-entries.js';
+import { lockEntries, lockSteps } from './lock-entries.js';
 import { LockGroup } from './lock-words.js';
-import { restless } from './restless-table.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { rebuildingTable } from './restless-table.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
 describe('replica determinism of locks and semaphores', () => {
   it('produces the same outcomes, state and deadline on every replica', () => {
     fc.assert(
-      fc.property(steps, fc.nat(120), (list, restart) => {
-        const plain = createCoordinationMachine();
-        const stirred = createCoordinationMachine(new Tables(restless));
+      fc.property(lockSteps, fc.nat(120), (list, restart) => {
+        const reference = createCoordinationMachine();
+        const shuffled = createCoordinationMachine(new Tables(rebuildingTable));
         let tables = new Tables();
         let restarted = createCoordinationMachine(tables);
         let time = 0;
@@ -22,20 +22,20 @@ describe('replica determinism of locks and semaphores', () => {
             const rows = rowsOf(tables);
             tables = new Tables();
             restarted = createCoordinationMachine(tables);
-            feedRows(rows, tables);
+            loadRows(rows, tables);
             restarted.machine.onRestored(time);
           }
           time += ms;
           const at = { index: i + 1, term: 1, time };
-          const applied = plain.machine.applyEntry(entry, at);
-          expect(stirred.machine.applyEntry(entry, at)).to.deep.equal(applied);
+          const applied = reference.machine.applyEntry(entry, at);
+          expect(shuffled.machine.applyEntry(entry, at)).to.deep.equal(applied);
           expect(restarted.machine.applyEntry(entry, at)).to.deep.equal(applied);
-          expect(restarted.locks.lowestHeldToken(at.index)).to.equal(plain.locks.lowestHeldToken(at.index));
+          expect(restarted.locks.lowestHeldToken(at.index)).to.equal(reference.locks.lowestHeldToken(at.index));
         });
-        for (const other of [stirred, restarted]) {
-          expect(other.machine.fingerprint()).to.equal(plain.machine.fingerprint());
-          expect(other.machine.deadline()).to.equal(plain.machine.deadline());
-          expect(other.machine.resourceUsage()).to.deep.equal(plain.machine.resourceUsage());
+        for (const other of [shuffled, restarted]) {
+          expect(other.machine.fingerprint()).to.equal(reference.machine.fingerprint());
+          expect(other.machine.deadline()).to.equal(reference.machine.deadline());
+          expect(other.machine.resourceUsage()).to.deep.equal(reference.machine.resourceUsage());
         }
       }),
       { numRuns: 250 },
@@ -44,14 +44,14 @@ describe('replica determinism of locks and semaphores', () => {
 
   it('changes the state fingerprint with every change to a lock', () => {
     const group = new LockGroup();
-    const [a, b] = [group.session(), group.session()];
+    const [a, b] = [group.openSession(), group.openSession()];
     const seen = new Set<string>();
-    const differs = (): void => {
-      const now = group.coordination.machine.fingerprint();
-      expect(seen.has(now)).to.equal(false);
-      seen.add(now);
+    const expectNewFingerprint = (): void => {
+      const fingerprint = group.coordination.machine.fingerprint();
+      expect(seen.has(fingerprint)).to.equal(false);
+      seen.add(fingerprint);
     };
-    for (const happens of [
+    for (const action of [
       () => a.acquire('k:s'),
       () => a.acquire('k:s'),
       () => b.acquire('k:s', { note: 'x' }),
@@ -63,8 +63,8 @@ describe('replica determinism of locks and semaphores', () => {
       () => group.expire(b),
       () => group.wait(5),
     ]) {
-      happens();
-      differs();
+      action();
+      expectNewFingerprint();
     }
   });
 });

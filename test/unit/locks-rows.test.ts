@@ -3,91 +3,91 @@ import { expect } from 'chai';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { BadRow, Tables } from '../../node/services/tables.js';
 import { encode } from '../../protocol/codec.js';
-import { threeParties } from './lock-words.js';
-import { unpacked } from './strict-tables.js';
+import { createThreeSessions } from './lock-words.js';
+import { unpackRows } from './strict-tables.js';
 
 /** Three sessions, and what has been told of the locks since the last time: '+' or '-', and the table. */
-function cutting() {
-  const parties = threeParties();
-  const told = (): string[] => {
-    const cut = parties.group.tables.beginCheckpoint();
-    const words: string[] = [];
-    for (let slice = cut.next(1000); slice !== null; slice = cut.next(1000))
-      for (const [key, value] of unpacked(slice)) {
+function setUpRowTracking() {
+  const sessions = createThreeSessions();
+  const changedRows = (): string[] => {
+    const view = sessions.group.tables.beginCheckpoint();
+    const changes: string[] = [];
+    for (let slice = view.next(1000); slice !== null; slice = view.next(1000))
+      for (const [key, value] of unpackRows(slice)) {
         const name = Buffer.from(key, 'hex').toString('latin1').split('\0')[0] ?? '';
-        if (name.startsWith('locks')) words.push(`${value === null ? '-' : '+'}${name}`);
+        if (name.startsWith('locks')) changes.push(`${value === null ? '-' : '+'}${name}`);
       }
-    cut.onFlushed();
-    return words;
+    view.onFlushed();
+    return changes;
   };
-  told();
-  return { ...parties, told };
+  changedRows();
+  return { ...sessions, changedRows };
 }
 
 describe('stored rows of locks', () => {
   it('stores a lock row, a hold row and an owner row while the lock is held', () => {
-    const { a, told } = cutting();
+    const { a, changedRows } = setUpRowTracking();
     a.acquire('k');
-    expect(told()).to.deep.equal(['+locks', '+locks.holds', '+locks.owners']);
+    expect(changedRows()).to.deep.equal(['+locks', '+locks.holds', '+locks.owners']);
     a.release('k');
-    expect(told()).to.deep.equal(['-locks', '-locks.holds', '-locks.owners']);
+    expect(changedRows()).to.deep.equal(['-locks', '-locks.holds', '-locks.owners']);
   });
 
   it('writes nothing for a lock that is acquired and released between checkpoints', () => {
-    const { a, b, group, told } = cutting();
+    const { a, b, group, changedRows } = setUpRowTracking();
     a.acquire('k');
     b.acquire('k', { wait: 10 });
     group.wait(10);
     a.release('k');
-    expect(told()).to.deep.equal([]);
+    expect(changedRows()).to.deep.equal([]);
   });
 
   it("writes only the affected holder's rows when a sharer joins or leaves", () => {
-    const { a, b, c, told } = cutting();
+    const { a, b, c, changedRows } = setUpRowTracking();
     a.acquire('k:s');
     b.acquire('k:s');
-    told();
+    changedRows();
     c.acquire('k:s');
-    expect(told()).to.deep.equal(['+locks.holds', '+locks.owners']);
+    expect(changedRows()).to.deep.equal(['+locks.holds', '+locks.owners']);
     b.release('k');
-    expect(told()).to.deep.equal(['-locks.holds', '-locks.owners']);
+    expect(changedRows()).to.deep.equal(['-locks.holds', '-locks.owners']);
   });
 
   it('rewrites a row when the hold count, mode, deadline or token changes', () => {
-    const { a, told } = cutting();
+    const { a, changedRows } = setUpRowTracking();
     a.acquire('k');
-    told();
+    changedRows();
     a.acquire('k');
-    expect(told(), 'again').to.deep.equal(['+locks.holds']);
+    expect(changedRows(), 'again').to.deep.equal(['+locks.holds']);
     a.release('k', { count: 1 });
-    expect(told(), 'one release').to.deep.equal(['+locks.holds']);
+    expect(changedRows(), 'one release').to.deep.equal(['+locks.holds']);
     a.acquire('k', { delay: 50 });
-    expect(told(), 'with a delay').to.deep.equal(['+locks.holds']);
+    expect(changedRows(), 'with a delay').to.deep.equal(['+locks.holds']);
     a.convert('k:u');
-    expect(told(), 'out of mode x').to.deep.equal(['+locks', '+locks.holds']);
+    expect(changedRows(), 'out of mode x').to.deep.equal(['+locks', '+locks.holds']);
     a.convert('k:s');
-    expect(told(), 'weaker').to.deep.equal(['+locks.holds']);
+    expect(changedRows(), 'weaker').to.deep.equal(['+locks.holds']);
     a.convert('k:u');
-    expect(told(), 'stronger').to.deep.equal(['+locks.holds']);
+    expect(changedRows(), 'stronger').to.deep.equal(['+locks.holds']);
     a.convert('k:x');
-    expect(told(), 'into mode x').to.deep.equal(['+locks', '+locks.holds']);
+    expect(changedRows(), 'into mode x').to.deep.equal(['+locks', '+locks.holds']);
     a.revoke('k', 100);
-    expect(told(), 'delayed revocation').to.deep.equal(['+locks.holds', '+locks.news', '+locks.numbers']);
+    expect(changedRows(), 'delayed revocation').to.deep.equal(['+locks.holds', '+locks.news', '+locks.numbers']);
   });
 
   it('stores waiting requests and the ages of their owners', () => {
-    const { a, b, c, told } = cutting();
+    const { a, b, c, changedRows } = setUpRowTracking();
     a.acquire('k');
     c.acquire('other');
-    told();
+    changedRows();
     const waiting = b.acquire('k', { wait: 100 });
-    expect(told()).to.deep.equal(['+locks.owners', '+locks.requests']);
+    expect(changedRows()).to.deep.equal(['+locks.owners', '+locks.requests']);
     c.acquire('k', { wait: 100, birth: 1 });
-    expect(told(), 'older').to.deep.equal(['+locks.owners', '+locks.requests']);
-    b.giveUp(waiting);
-    expect(told()).to.deep.equal(['-locks.owners', '-locks.requests']);
+    expect(changedRows(), 'older').to.deep.equal(['+locks.owners', '+locks.requests']);
+    b.cancel(waiting);
+    expect(changedRows()).to.deep.equal(['-locks.owners', '-locks.requests']);
     a.release('k');
-    expect(told(), 'granted to the next waiter').to.deep.equal([
+    expect(changedRows(), 'granted to the next waiter').to.deep.equal([
       '+locks',
       '-locks.holds',
       '+locks.holds',
@@ -97,18 +97,18 @@ describe('stored rows of locks', () => {
   });
 
   it('keeps the row of an unheld lock during its lock delay', () => {
-    const { a, group, told } = cutting();
+    const { a, group, changedRows } = setUpRowTracking();
     a.acquire('k', { delay: 50 });
-    told();
+    changedRows();
     group.expire(a);
-    expect(told()).to.deep.equal(['+locks', '-locks.holds', '-locks.owners']);
+    expect(changedRows()).to.deep.equal(['+locks', '-locks.holds', '-locks.owners']);
     group.wait(50);
-    expect(told()).to.deep.equal(['-locks']);
+    expect(changedRows()).to.deep.equal(['-locks']);
   });
 
   it('keeps the lock row small regardless of the number of sharers', () => {
-    const { a, b, c, group } = cutting();
-    for (const one of [a, b, c]) one.acquire('k:s');
+    const { a, b, c, group } = setUpRowTracking();
+    for (const session of [a, b, c]) session.acquire('k:s');
     const sizes = [...group.tables.rows()].flatMap(([key, value]) =>
       key.toString().startsWith('locks\0') ? [value.length] : [],
     );
@@ -116,7 +116,7 @@ describe('stored rows of locks', () => {
   });
 
   it('fails to restore if a referenced row is missing', () => {
-    const { a, b, group } = cutting();
+    const { a, b, group } = setUpRowTracking();
     a.acquire('k');
     b.acquire('k', { wait: 100 });
     for (const missing of ['locks', 'locks.owners']) {

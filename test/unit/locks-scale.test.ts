@@ -1,110 +1,110 @@
 /** Many locks, many waiters: what a command looks at does not grow with them. Steps are counted, not time. */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../node/services/entry.js';
-import { LockGroup, type Party } from './lock-words.js';
+import { LockGroup, type LockSession } from './lock-words.js';
 
 /** Sessions that share what one of them may not have pending alone. */
-function crowd(group: LockGroup, size: number): (i: number) => Party {
-  const parties = Array.from({ length: size }, () => group.session());
-  return (i) => parties[i % size] as Party;
+function openSessionPool(group: LockGroup, size: number): (i: number) => LockSession {
+  const sessions = Array.from({ length: size }, () => group.openSession());
+  return (i) => sessions[i % size] as LockSession;
 }
 
-const steps = ({ locks }: LockGroup): number => locks.counts.grantChecks + locks.counts.deadlockSearchSteps;
+const stepCount = ({ locks }: LockGroup): number => locks.counts.grantChecks + locks.counts.deadlockSearchSteps;
 
 describe('lock service with thousands of waiters', () => {
   it('grants exclusive waiters one at a time, and examines each waiter once', () => {
     const group = new LockGroup();
-    const party = crowd(group, 20);
-    party(0).acquire('hot');
-    for (let i = 0; i < 10_000; i++) party(i).acquire('hot', { owner: 10 + i, wait: 100_000 });
-    party(0).release('hot');
-    for (let i = 0; i < 10_000; i++) party(i).release('hot', { owner: 10 + i });
-    expect(group.kept()).to.deep.equal({});
-    expect(steps(group)).to.equal(10_000);
+    const sessionAt = openSessionPool(group, 20);
+    sessionAt(0).acquire('hot');
+    for (let i = 0; i < 10_000; i++) sessionAt(i).acquire('hot', { owner: 10 + i, wait: 100_000 });
+    sessionAt(0).release('hot');
+    for (let i = 0; i < 10_000; i++) sessionAt(i).release('hot', { owner: 10 + i });
+    expect(group.usage()).to.deep.equal({});
+    expect(stepCount(group)).to.equal(10_000);
   });
 
   it('grants all shared waiters together', () => {
     const group = new LockGroup();
-    const party = crowd(group, 20);
-    party(0).acquire('hot');
-    for (let i = 0; i < 10_000; i++) party(i).acquire('hot:s', { owner: 10 + i, wait: 100_000 });
-    party(0).release('hot');
-    expect(group.kept()).to.deep.equal({ locks: 1, lock_holds: 10_000 });
-    expect(steps(group)).to.equal(10_000);
+    const sessionAt = openSessionPool(group, 20);
+    sessionAt(0).acquire('hot');
+    for (let i = 0; i < 10_000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 100_000 });
+    sessionAt(0).release('hot');
+    expect(group.usage()).to.deep.equal({ locks: 1, lock_holds: 10_000 });
+    expect(stepCount(group)).to.equal(10_000);
     // Behind those that share waits one who does not, and behind it more that would.
-    party(0).acquire('hot', { owner: 1, wait: 100_000 });
-    for (let i = 0; i < 1000; i++) party(i).acquire('hot:s', { owner: 20_000 + i, wait: 100_000 });
-    for (let i = 0; i < 9000; i++) party(i).release('hot', { owner: 10 + i });
-    expect(steps(group), 'each release examines only the first waiter').to.be.at.most(10_000 + 9000);
+    sessionAt(0).acquire('hot', { owner: 1, wait: 100_000 });
+    for (let i = 0; i < 1000; i++) sessionAt(i).acquire('hot:s', { owner: 20_000 + i, wait: 100_000 });
+    for (let i = 0; i < 9000; i++) sessionAt(i).release('hot', { owner: 10 + i });
+    expect(stepCount(group), 'each release examines only the first waiter').to.be.at.most(10_000 + 9000);
   });
 
   it('times out simultaneous waiters in a linear number of steps', () => {
     const group = new LockGroup();
-    const party = crowd(group, 20);
-    party(0).acquire('hot:s');
-    party(1).acquire('hot', { wait: 2000 });
-    for (let i = 0; i < 10_000; i++) party(i).acquire(i % 2 === 0 ? 'hot:u' : 'hot', { owner: 10 + i, wait: 1000 });
+    const sessionAt = openSessionPool(group, 20);
+    sessionAt(0).acquire('hot:s');
+    sessionAt(1).acquire('hot', { wait: 2000 });
+    for (let i = 0; i < 10_000; i++) sessionAt(i).acquire(i % 2 === 0 ? 'hot:u' : 'hot', { owner: 10 + i, wait: 1000 });
     group.wait(1000);
-    expect(group.kept()).to.deep.equal({ locks: 1, lock_holds: 1, lock_waiters: 1 });
-    expect(steps(group)).to.be.at.most(30_000);
+    expect(group.usage()).to.deep.equal({ locks: 1, lock_holds: 1, lock_waiters: 1 });
+    expect(stepCount(group)).to.be.at.most(30_000);
   });
 
   it('does not rescan the wait queue when a waiter leaves, even if the holder waits for another lock', () => {
     const group = new LockGroup();
-    const party = crowd(group, 10);
-    const holder = group.session();
-    group.session().acquire('other');
+    const sessionAt = openSessionPool(group, 10);
+    const holder = group.openSession();
+    group.openSession().acquire('other');
     holder.acquire('hot');
     holder.acquire('other', { wait: 100_000 });
-    for (let i = 0; i < 5000; i++) party(i).acquire('hot:s', { owner: 10 + i, wait: 1000 });
+    for (let i = 0; i < 5000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 1000 });
     group.wait(1000);
-    expect(group.kept()).to.deep.equal({ locks: 2, lock_holds: 2, lock_waiters: 1 });
-    expect(steps(group)).to.be.at.most(20_000);
+    expect(group.usage()).to.deep.equal({ locks: 2, lock_holds: 2, lock_waiters: 1 });
+    expect(stepCount(group)).to.be.at.most(20_000);
   });
 
   it('searches for deadlocks in a few steps per waiter, even if each waiter holds a contended lock', () => {
     const count = 4000;
     const group = new LockGroup();
-    const party = crowd(group, 10);
-    const other = crowd(group, 10);
-    const holder = group.session();
+    const sessionAt = openSessionPool(group, 10);
+    const otherSessionAt = openSessionPool(group, 10);
+    const holder = group.openSession();
     holder.acquire('hot');
     for (let i = 0; i < count; i++) {
-      party(i).acquire(`own${i}`, { owner: 10 + i });
-      other(i).acquire(`own${i}`, { owner: 10 + i, wait: 100_000 });
+      sessionAt(i).acquire(`own${i}`, { owner: 10 + i });
+      otherSessionAt(i).acquire(`own${i}`, { owner: 10 + i, wait: 100_000 });
     }
-    for (let i = 0; i < count; i++) party(i).acquire('hot', { owner: 10 + i, wait: 100_000 });
-    expect(steps(group)).to.be.at.most(8 * count);
+    for (let i = 0; i < count; i++) sessionAt(i).acquire('hot', { owner: 10 + i, wait: 100_000 });
+    expect(stepCount(group)).to.be.at.most(8 * count);
     // The circle behind all of them is found as quickly.
-    const before = steps(group);
+    const before = stepCount(group);
     holder.acquire(`own${count - 1}`, { wait: 100_000 });
     expect(group.locks.counts.deadlocks, 'the waiters wait for the holder, which waits for one of them').to.equal(1);
-    expect(steps(group) - before).to.be.at.most(20);
+    expect(stepCount(group) - before).to.be.at.most(20);
   });
 
   it('searches for deadlocks from the cheaper end if the requester holds many contended locks', () => {
     const group = new LockGroup();
-    const party = crowd(group, 10);
-    const rich = group.session();
-    for (let i = 0; i < 5000; i++) rich.acquire(`own${i}`);
-    for (let i = 0; i < 5000; i++) party(i).acquire(`own${i}`, { owner: 10 + i, wait: 100_000 });
-    group.session().acquire('small');
-    const before = steps(group);
-    expect(rich.acquire('small', { wait: 1000 }).now).to.equal('PENDING');
-    expect(steps(group) - before).to.be.at.most(10);
+    const sessionAt = openSessionPool(group, 10);
+    const bigOwner = group.openSession();
+    for (let i = 0; i < 5000; i++) bigOwner.acquire(`own${i}`);
+    for (let i = 0; i < 5000; i++) sessionAt(i).acquire(`own${i}`, { owner: 10 + i, wait: 100_000 });
+    group.openSession().acquire('small');
+    const before = stepCount(group);
+    expect(bigOwner.acquire('small', { wait: 1000 }).status).to.equal('PENDING');
+    expect(stepCount(group) - before).to.be.at.most(10);
   });
 
   it('fails a request that closes thousands of cycles, instead of searching for each cycle', () => {
     const group = new LockGroup();
     group.c.machine.applyEntry(encodeTickEntry(), { index: ++group.c.index, term: 1, time: group.c.time, version: 4 });
-    const party = crowd(group, 10);
-    const oldest = group.session();
+    const sessionAt = openSessionPool(group, 10);
+    const oldest = group.openSession();
     oldest.acquire('first');
-    for (let i = 0; i < 2000; i++) party(i).acquire('second:s', { owner: 10 + i });
-    for (let i = 0; i < 2000; i++) party(i).acquire('first', { owner: 10 + i, wait: 100_000 });
-    const before = steps(group);
-    const { now } = oldest.acquire('second', { wait: 1000 });
-    expect(steps(group) - before).to.be.at.most(20 * 2000);
-    expect(now).to.equal('DEADLOCK');
+    for (let i = 0; i < 2000; i++) sessionAt(i).acquire('second:s', { owner: 10 + i });
+    for (let i = 0; i < 2000; i++) sessionAt(i).acquire('first', { owner: 10 + i, wait: 100_000 });
+    const before = stepCount(group);
+    const { status } = oldest.acquire('second', { wait: 1000 });
+    expect(stepCount(group) - before).to.be.at.most(20 * 2000);
+    expect(status).to.equal('DEADLOCK');
   });
 });

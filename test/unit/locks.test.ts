@@ -1,13 +1,13 @@
 /** Locks: who gets one and who waits, in which order, under which token, and how it is let go of. */
 import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
-import { LockGroup, threeParties } from './lock-words.js';
+import { createThreeSessions, LockGroup } from './lock-words.js';
 
 describe('lock service', () => {
-  let { group, a, b, c } = threeParties();
+  let { group, a, b, c } = createThreeSessions();
 
   beforeEach(() => {
-    ({ group, a, b, c } = threeParties());
+    ({ group, a, b, c } = createThreeSessions());
   });
 
   describe('grants', () => {
@@ -24,53 +24,53 @@ describe('lock service', () => {
     ] as const) {
       it(`${given ? 'grants' : 'does not grant'} mode ${asked} while another owner holds mode ${held}`, () => {
         a.acquire(`k:${held}`);
-        const asking = b.acquire(`k:${asked}`);
-        if (given) expect(asking.now).to.be.an('array');
-        else expect(asking.now).to.equal('WOULD_BLOCK');
+        const request = b.acquire(`k:${asked}`);
+        if (given) expect(request.status).to.be.an('array');
+        else expect(request.status).to.equal('WOULD_BLOCK');
       });
     }
 
     it('uses the log index of the grant as the fencing token', () => {
-      expect(a.acquire('k').now).to.deep.equal([['k', 3, group.c.index]]);
+      expect(a.acquire('k').status).to.deep.equal([['k', 3, group.c.index]]);
     });
 
     it('treats two owners in one session as separate holders', () => {
       a.acquire('k', { owner: 1 });
-      expect(a.acquire('k', { owner: 2 }).now).to.equal('WOULD_BLOCK');
+      expect(a.acquire('k', { owner: 2 }).status).to.equal('WOULD_BLOCK');
     });
 
     it('does not let a shared request overtake a conflicting waiter', () => {
       a.acquire('k:s');
       b.acquire('k', { wait: 1000 });
-      expect(c.acquire('k:s').now).to.equal('WOULD_BLOCK');
-      expect(c.acquire('k:s', { wait: 1000 }).now).to.equal('PENDING');
+      expect(c.acquire('k:s').status).to.equal('WOULD_BLOCK');
+      expect(c.acquire('k:s', { wait: 1000 }).status).to.equal('PENDING');
       expect(group.lock('k')?.queue).to.deep.equal([`${b.session}/1 x`, `${c.session}/1 s`]);
     });
 
     it('lets a request overtake a waiter that it does not conflict with', () => {
       a.acquire('k:u');
       b.acquire('k:u', { wait: 1000 });
-      expect(c.acquire('k:s').now).to.be.an('array');
+      expect(c.acquire('k:s').status).to.be.an('array');
     });
 
     it("grants a request that was queued behind its own owner's request", () => {
       b.acquire('busy');
       const both = a.acquire('k:s', 'busy:s', { wait: 1000 });
       const behind = a.acquire('k', { wait: 1000 });
-      expect(behind.now).to.equal('PENDING');
+      expect(behind.status).to.equal('PENDING');
       b.release('busy');
-      expect([both.now, behind.now].map(Array.isArray)).to.deep.equal([true, true]);
+      expect([both.status, behind.status].map(Array.isArray)).to.deep.equal([true, true]);
       expect(group.lock('k')).to.deep.include({ holders: [`${a.session}/1 x`], queue: [] });
     });
 
     it('grants waiters in arrival order, as many together as are compatible', () => {
       a.acquire('k');
-      const waits = ['k:s', 'k:u', 'k:s', 'k:u', 'k', 'k:s'].map((wanted, i) =>
-        b.acquire(wanted, { owner: i, wait: 1000 }),
+      const waits = ['k:s', 'k:u', 'k:s', 'k:u', 'k', 'k:s'].map((spec, i) =>
+        b.acquire(spec, { owner: i, wait: 1000 }),
       );
       a.release('k');
-      expect(waits.map(({ now }) => Array.isArray(now))).to.deep.equal([true, true, true, false, false, false]);
-      expect(group.order).to.deep.equal([0, 1, 2].map((i) => waits[i]?.key));
+      expect(waits.map(({ status }) => Array.isArray(status))).to.deep.equal([true, true, true, false, false, false]);
+      expect(group.settleOrder).to.deep.equal([0, 1, 2].map((i) => waits[i]?.key));
     });
   });
 
@@ -78,10 +78,10 @@ describe('lock service', () => {
     it('rejects a non-waiting request with WOULD_BLOCK and lists the holders', () => {
       a.acquire('k:s');
       b.acquire('k:s', { owner: 7 });
-      const refused = c.acquire('k');
-      expect(refused.now).to.equal('WOULD_BLOCK');
-      expect(refused.message).to.equal(`k is held by anna (session ${a.session}) in mode s`);
-      expect(refused.details).to.deep.equal({
+      const rejected = c.acquire('k');
+      expect(rejected.status).to.equal('WOULD_BLOCK');
+      expect(rejected.message).to.equal(`k is held by anna (session ${a.session}) in mode s`);
+      expect(rejected.details).to.deep.equal({
         lock: 'k',
         holders: [
           { session: a.session, client: 'anna', owner: 1, lock: 'k', mode: 1 },
@@ -96,9 +96,9 @@ describe('lock service', () => {
       b.acquire('k', { wait: 1000 });
       const late = c.acquire('k', { wait: 500 });
       group.wait(499);
-      expect(late.now).to.equal('PENDING');
+      expect(late.status).to.equal('PENDING');
       group.wait(1);
-      expect(late.now).to.equal('LOCK_TIMEOUT');
+      expect(late.status).to.equal('LOCK_TIMEOUT');
       expect(late.message).to.match(/^k is held by anna \(session \d+\) in mode x; timed out after 500 ms$/);
       expect(late.details).to.deep.include({ lock: 'k', position: 2 });
     });
@@ -108,11 +108,11 @@ describe('lock service', () => {
       const first = b.acquire('k', { wait: 100 });
       const second = c.acquire('k:s', { wait: 1000 });
       group.wait(100);
-      expect([first.now, second.now]).to.deep.equal(['LOCK_TIMEOUT', [['k', 1, group.lock('k')?.token]]]);
+      expect([first.status, second.status]).to.deep.equal(['LOCK_TIMEOUT', [['k', 1, group.lock('k')?.token]]]);
       const third = b.acquire('k', { wait: 1000 });
       const fourth = b.acquire('k:s', { owner: 2, wait: 1000 });
-      expect(b.giveUp(third)).to.equal('VOID');
-      expect([third.now, Array.isArray(fourth.now)], 'the cancelled request is never granted').to.deep.equal([
+      expect(b.cancel(third)).to.equal('VOID');
+      expect([third.status, Array.isArray(fourth.status)], 'the cancelled request is never granted').to.deep.equal([
         'PENDING',
         true,
       ]);
@@ -121,11 +121,11 @@ describe('lock service', () => {
     it('never grants a request that has timed out or was cancelled', () => {
       a.acquire('k');
       const late = b.acquire('k', { wait: 100 });
-      const gone = b.acquire('k', { wait: 1000 });
-      b.giveUp(gone);
+      const cancelled = b.acquire('k', { wait: 1000 });
+      b.cancel(cancelled);
       group.wait(100);
       a.release('k');
-      expect([late.now, gone.now, group.lock('k')]).to.deep.equal(['LOCK_TIMEOUT', 'PENDING', null]);
+      expect([late.status, cancelled.status, group.lock('k')]).to.deep.equal(['LOCK_TIMEOUT', 'PENDING', null]);
     });
   });
 
@@ -133,42 +133,42 @@ describe('lock service', () => {
     it('increments the hold count immediately, with the same token and ahead of waiters', () => {
       const { token } = a.acquire('k');
       b.acquire('k', { wait: 1000 });
-      expect(a.acquire('k:s').now, 'a request for a weaker mode returns the held mode').to.deep.equal([
+      expect(a.acquire('k:s').status, 'a request for a weaker mode returns the held mode').to.deep.equal([
         ['k', 3, token],
       ]);
-      expect(a.release('k', { count: 1 }).now).to.deep.equal([3, 1, token]);
-      expect(a.release('k', { count: 1 }).now).to.deep.equal([3, 0, token]);
+      expect(a.release('k', { count: 1 }).status).to.deep.equal([3, 1, token]);
+      expect(a.release('k', { count: 1 }).status).to.deep.equal([3, 0, token]);
       expect(group.lock('k')?.holders).to.deep.equal([`${b.session}/1 x`]);
     });
 
     it('releases all nested holds if no count is specified', () => {
       const { token } = a.acquire('k');
       a.acquire('k');
-      expect(a.release('k').now).to.deep.equal([3, 0, token]);
+      expect(a.release('k').status).to.deep.equal([3, 0, token]);
       expect(group.lock('k')).to.equal(null);
     });
 
     it('fails with REENTRANCY_LIMIT above the maximum hold count', () => {
-      const few = new LockGroup({ reentrancy_max: 2 });
-      const party = few.session();
-      party.acquire('k');
-      party.acquire('k');
-      expect(party.acquire('k').now).to.equal('REENTRANCY_LIMIT');
-      expect(party.acquire('k', 'other').now).to.equal('REENTRANCY_LIMIT');
-      expect(few.lock('other'), 'all or nothing').to.equal(null);
+      const limited = new LockGroup({ reentrancy_max: 2 });
+      const session = limited.openSession();
+      session.acquire('k');
+      session.acquire('k');
+      expect(session.acquire('k').status).to.equal('REENTRANCY_LIMIT');
+      expect(session.acquire('k', 'other').status).to.equal('REENTRANCY_LIMIT');
+      expect(limited.lock('other'), 'all or nothing').to.equal(null);
     });
   });
 
   describe('release', () => {
     it('rejects a release by a non-holder, with a stale token, or with a count above the hold count', () => {
       const { token } = a.acquire('k');
-      expect(b.release('k').now).to.equal('NOT_HOLDER');
-      expect(a.release('k', { owner: 2 }).now).to.equal('NOT_HOLDER');
-      expect(a.release('other').now).to.equal('NOT_HOLDER');
-      expect(a.release('k', { token: token - 1 }).now).to.equal('STALE_TOKEN');
-      expect(a.release('k', { count: 2 }).now).to.equal('INVALID');
-      expect(a.release('k', { token }).now).to.deep.equal([3, 0, token]);
-      expect(a.release('k', { token }).now).to.equal('NOT_HOLDER');
+      expect(b.release('k').status).to.equal('NOT_HOLDER');
+      expect(a.release('k', { owner: 2 }).status).to.equal('NOT_HOLDER');
+      expect(a.release('other').status).to.equal('NOT_HOLDER');
+      expect(a.release('k', { token: token - 1 }).status).to.equal('STALE_TOKEN');
+      expect(a.release('k', { count: 2 }).status).to.equal('INVALID');
+      expect(a.release('k', { token }).status).to.deep.equal([3, 0, token]);
+      expect(a.release('k', { token }).status).to.equal('NOT_HOLDER');
     });
   });
 
@@ -177,17 +177,17 @@ describe('lock service', () => {
       const shared = a.acquire('k:s').token;
       expect(b.acquire('k:u').token).to.equal(shared);
       a.release('k');
-      const [, , alone] = b.convert('k').now as [string, number, number];
-      expect(alone).to.equal(group.c.index);
-      const [, , again] = b.convert('k:s').now as [string, number, number];
-      expect(again).to.equal(group.c.index);
-      expect(a.acquire('k:s').token).to.equal(again);
+      const [, , exclusiveToken] = b.convert('k').status as [string, number, number];
+      expect(exclusiveToken).to.equal(group.c.index);
+      const [, , sharedToken] = b.convert('k:s').status as [string, number, number];
+      expect(sharedToken).to.equal(group.c.index);
+      expect(a.acquire('k:s').token).to.equal(sharedToken);
     });
 
     it('raises the token for each new holder, even if the lock was unused in between', () => {
-      const tokens = [a, b, c].map((party) => {
-        const { token } = party.acquire('k');
-        party.release('k');
+      const tokens = [a, b, c].map((session) => {
+        const { token } = session.acquire('k');
+        session.release('k');
         return token;
       });
       expect(tokens).to.deep.equal([...tokens].sort((x, y) => x - y));
@@ -202,9 +202,9 @@ describe('lock service', () => {
       const waiting = b.acquire('k', 'other', { owner: 2, wait: 10_000 });
       a.release('k');
       c.release('k');
-      expect(waiting.now).to.equal('PENDING');
-      expect(a.acquire('k:s', { wait: 10_000 }).now, 'queued behind the exclusive waiter').to.equal('PENDING');
-      b.giveUp(waiting);
+      expect(waiting.status).to.equal('PENDING');
+      expect(a.acquire('k:s', { wait: 10_000 }).status, 'queued behind the exclusive waiter').to.equal('PENDING');
+      b.cancel(waiting);
       expect(group.lock('k')?.token).to.be.above(token);
     });
 
@@ -215,8 +215,8 @@ describe('lock service', () => {
       // Time passes first: b has it. Then comes the command: it is taken from b.
       group.c.time += 100;
       a.revoke('k');
-      expect(second.now).to.be.an('array');
-      expect(third.now, 'a grant in this entry could not have a higher token').to.equal('PENDING');
+      expect(second.status).to.be.an('array');
+      expect(third.status, 'a grant in this entry could not have a higher token').to.equal('PENDING');
       group.wait(1);
       expect(third.token).to.be.above(second.token);
     });
@@ -229,8 +229,8 @@ describe('lock service', () => {
       a.revoke('k', 100);
       // It is taken from a, so b has it alone; then it is taken from b.
       group.wait(100);
-      expect(upgrade.now).to.deep.equal(['k', 3, group.c.index]);
-      expect(third.now, 'a grant in this entry could not have a higher token').to.equal('PENDING');
+      expect(upgrade.status).to.deep.equal(['k', 3, group.c.index]);
+      expect(third.status, 'a grant in this entry could not have a higher token').to.equal('PENDING');
       group.wait(1);
       expect(third.token).to.be.above(group.c.index - 1);
     });
@@ -238,40 +238,40 @@ describe('lock service', () => {
 
   describe('validation and limits', () => {
     it('rejects an invalid mode or name, an empty lock list, and a duplicate lock', () => {
-      expect(a.run('lock.acquire', [1, [['k', 4]], 0, 0, 0, 0, '']).now).to.equal('INVALID');
-      expect(a.run('lock.acquire', [1, [], 0, 0, 0, 0, '']).now).to.equal('INVALID');
-      expect(a.acquire('k', 'k:s').now).to.equal('INVALID');
+      expect(a.run('lock.acquire', [1, [['k', 4]], 0, 0, 0, 0, '']).status).to.equal('INVALID');
+      expect(a.run('lock.acquire', [1, [], 0, 0, 0, 0, '']).status).to.equal('INVALID');
+      expect(a.acquire('k', 'k:s').status).to.equal('INVALID');
       for (const name of ['', 'a\nb', '\u202e'])
-        expect(a.run('lock.acquire', [1, [[name, 3]], 0, 0, 0, 0, '']).now).to.equal('INVALID');
-      expect(a.run('lock.acquire', [1, [['ü'.repeat(LIMITS.name_length_max), 3]], 0, 0, 0, 0, '']).now).to.be.an(
+        expect(a.run('lock.acquire', [1, [[name, 3]], 0, 0, 0, 0, '']).status).to.equal('INVALID');
+      expect(a.run('lock.acquire', [1, [['ü'.repeat(LIMITS.name_length_max), 3]], 0, 0, 0, 0, '']).status).to.be.an(
         'array',
       );
     });
 
     it('limits the number of locks, and the number of holds in total and per session', () => {
-      const few = new LockGroup({ locks_max: 3, lock_holds_max: 5, session_holds_max: 4 });
-      const one = few.session();
-      const two = few.session();
-      expect(one.acquire('a:s', 'b:s', 'c:s').now).to.be.an('array');
-      expect(one.acquire('d').now, 'locks').to.equal('LOCK_LIMIT');
-      expect(one.acquire('a:s', { owner: 2 }).now).to.be.an('array');
-      expect(one.acquire('b:s', { owner: 2 }).now, 'holds per session').to.equal('LOCK_LIMIT');
-      expect(two.acquire('a:s').now).to.be.an('array');
-      expect(two.acquire('b:s').now, 'holds in total').to.equal('LOCK_LIMIT');
-      expect(one.acquire('a:s').now, 'a reentrant acquire adds no hold').to.be.an('array');
+      const limited = new LockGroup({ locks_max: 3, lock_holds_max: 5, session_holds_max: 4 });
+      const firstSession = limited.openSession();
+      const secondSession = limited.openSession();
+      expect(firstSession.acquire('a:s', 'b:s', 'c:s').status).to.be.an('array');
+      expect(firstSession.acquire('d').status, 'locks').to.equal('LOCK_LIMIT');
+      expect(firstSession.acquire('a:s', { owner: 2 }).status).to.be.an('array');
+      expect(firstSession.acquire('b:s', { owner: 2 }).status, 'holds per session').to.equal('LOCK_LIMIT');
+      expect(secondSession.acquire('a:s').status).to.be.an('array');
+      expect(secondSession.acquire('b:s').status, 'holds in total').to.equal('LOCK_LIMIT');
+      expect(firstSession.acquire('a:s').status, 'a reentrant acquire adds no hold').to.be.an('array');
     });
 
     it('limits the number of waiters per lock, in total and per session', () => {
-      const few = new LockGroup({ lock_queue_max: 2, lock_waiters_max: 3 });
-      const one = few.session();
-      one.acquire('a', 'b');
-      for (const owner of [2, 3]) expect(one.acquire('a', { owner, wait: 100 }).now).to.equal('PENDING');
-      expect(one.acquire('a', { owner: 4, wait: 100 }).now).to.equal('WAIT_LIMIT');
-      expect(one.acquire('b', { owner: 4, wait: 100 }).now).to.equal('PENDING');
-      expect(one.acquire('b', { owner: 5, wait: 100 }).now).to.equal('WAIT_LIMIT');
+      const limited = new LockGroup({ lock_queue_max: 2, lock_waiters_max: 3 });
+      const firstSession = limited.openSession();
+      firstSession.acquire('a', 'b');
+      for (const owner of [2, 3]) expect(firstSession.acquire('a', { owner, wait: 100 }).status).to.equal('PENDING');
+      expect(firstSession.acquire('a', { owner: 4, wait: 100 }).status).to.equal('WAIT_LIMIT');
+      expect(firstSession.acquire('b', { owner: 4, wait: 100 }).status).to.equal('PENDING');
+      expect(firstSession.acquire('b', { owner: 5, wait: 100 }).status).to.equal('WAIT_LIMIT');
       a.acquire('k');
       for (let i = 0; i < LIMITS.window_max; i++) b.acquire('k', { owner: i, wait: 1000 });
-      expect(b.acquire('k', { owner: 5000, wait: 1000 }).now).to.equal('WAIT_LIMIT');
+      expect(b.acquire('k', { owner: 5000, wait: 1000 }).status).to.equal('WAIT_LIMIT');
     });
   });
 });

@@ -3,7 +3,7 @@ import { constants } from 'node:os';
 import { expect } from 'chai';
 import { toStoreFailure } from '../../node/storage/lmdb.js';
 import { isOutOfSpace } from '../../node/world/world.js';
-import { LogWorld, run, summary, type TestRun } from './log-world.js';
+import { entryBatch, LogFixture, summarize, type TestEntryBatch } from './log-world.js';
 
 const ALWAYS = Number.POSITIVE_INFINITY;
 
@@ -16,18 +16,18 @@ describe('exceeded disk quota', () => {
 });
 
 describe('write-ahead log on a full copy-on-write file system', () => {
-  let world: LogWorld;
+  let fixture: LogFixture;
 
-  const begin = () => {
-    world = new LogWorld().open();
-    world.append([run('c', 1)]);
+  const openLog = () => {
+    fixture = new LogFixture().open();
+    fixture.append([entryBatch('c', 1)]);
   };
-  beforeEach(begin);
+  beforeEach(openLog);
 
   /** Starts an append. The returned function tells whether it was acknowledged. */
-  const append = (appended: TestRun) => {
+  const append = (appended: TestEntryBatch) => {
     let isAcknowledged = false;
-    world.log.append({ hardStates: [], starts: [], entryBatches: [appended] }, () => {
+    fixture.log.append({ hardStates: [], starts: [], entryBatches: [appended] }, () => {
       isAcknowledged = true;
     });
     return () => isAcknowledged;
@@ -35,16 +35,16 @@ describe('write-ahead log on a full copy-on-write file system', () => {
 
   const expectDurableAfterFailed = (operation: 'write' | 'sync') => {
     for (const code of ['ENOSPC', 'EDQUOT']) {
-      begin();
-      world.disk.faults.fail({ operation, code, times: ALWAYS });
-      const isAcknowledged = append(run('c', 2));
-      world.time.pass(5000);
-      expect([isAcknowledged(), world.log.spaceStatus()]).to.deep.equal([false, 'full']);
-      world.disk.faults.heal();
-      world.time.pass(2000);
-      expect([isAcknowledged(), world.log.spaceStatus(), world.fatal]).to.deep.equal([true, 'ok', []]);
-      world.crash().open();
-      expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
+      openLog();
+      fixture.disk.faults.fail({ operation, code, times: ALWAYS });
+      const isAcknowledged = append(entryBatch('c', 2));
+      fixture.time.pass(5000);
+      expect([isAcknowledged(), fixture.log.spaceStatus()]).to.deep.equal([false, 'full']);
+      fixture.disk.faults.heal();
+      fixture.time.pass(2000);
+      expect([isAcknowledged(), fixture.log.spaceStatus(), fixture.fatalErrors]).to.deep.equal([true, 'ok', []]);
+      fixture.crash().open();
+      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
     }
   };
 
@@ -56,82 +56,86 @@ describe('write-ahead log on a full copy-on-write file system', () => {
 
   it('recovers every acknowledged write batch after a power failure while an append waits for space', () => {
     for (let seed = 1; seed <= 60; seed++) {
-      begin();
+      openLog();
       // The larger batch goes into the next segment.
       const fill = seed % 2 === 0 ? 3000 : 7300;
-      world.disk.faults.fail({ operation: 'sync', code: 'ENOSPC', times: ALWAYS });
-      append(run('c', 2, 1, { fill }));
-      world.time.pass(seed * 7);
-      world.crash({ seed }).disk.faults.heal();
-      world.open();
-      expect(summary(world.recovered)['c'], `seed ${seed}`).to.match(/, 1-1( 2-2)?$/);
+      fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC', times: ALWAYS });
+      append(entryBatch('c', 2, 1, { fill }));
+      fixture.time.pass(seed * 7);
+      fixture.crash({ seed }).disk.faults.heal();
+      fixture.open();
+      expect(summarize(fixture.recovered)['c'], `seed ${seed}`).to.match(/, 1-1( 2-2)?$/);
     }
   });
 
   it('deletes the preallocated segment to free space, and recreates it only if appends have space too', () => {
-    world.disk.faults.setFreeSpace(0);
-    world.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
-    const isAcknowledged = append(run('c', 2));
-    world.time.pass(5000);
-    expect([isAcknowledged(), world.log.spaceStatus(), world.names()]).to.deep.equal([true, 'low', ['0000000001.log']]);
-    world.disk.faults.setFreeSpace(2 * world.segment_bytes);
-    world.time.pass(1000);
-    expect([world.log.spaceStatus(), world.names().length]).to.deep.equal(['ok', 2]);
+    fixture.disk.faults.setFreeSpace(0);
+    fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
+    const isAcknowledged = append(entryBatch('c', 2));
+    fixture.time.pass(5000);
+    expect([isAcknowledged(), fixture.log.spaceStatus(), fixture.fileNames()]).to.deep.equal([
+      true,
+      'low',
+      ['0000000001.log'],
+    ]);
+    fixture.disk.faults.setFreeSpace(2 * fixture.segment_bytes);
+    fixture.time.pass(1000);
+    expect([fixture.log.spaceStatus(), fixture.fileNames().length]).to.deep.equal(['ok', 2]);
   });
 
   it('treats an I/O error during a retried write as fatal', () => {
-    world.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
-    world.disk.faults.fail({ operation: 'write', code: 'EIO' });
-    const isAcknowledged = append(run('c', 2));
-    world.time.pass(500);
-    expect([isAcknowledged(), world.fatal.map(({ code }) => code)]).to.deep.equal([false, ['EIO']]);
+    fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
+    fixture.disk.faults.fail({ operation: 'write', code: 'EIO' });
+    const isAcknowledged = append(entryBatch('c', 2));
+    fixture.time.pass(500);
+    expect([isAcknowledged(), fixture.fatalErrors.map(({ code }) => code)]).to.deep.equal([false, ['EIO']]);
   });
 
   it('closes all files at any step of an append that waits for space', () => {
     for (let steps = 0; steps < 20; steps++) {
-      begin();
-      world.disk.faults.fail({ operation: 'write', code: 'ENOSPC', times: ALWAYS });
-      const isAcknowledged = append(run('c', 2));
-      for (let i = 0; i < steps; i++) world.time.step();
+      openLog();
+      fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC', times: ALWAYS });
+      const isAcknowledged = append(entryBatch('c', 2));
+      for (let i = 0; i < steps; i++) fixture.time.step();
       let closes = 0;
-      world.log.close(() => closes++);
-      world.time.pass(5000);
-      expect([closes, isAcknowledged(), world.disk.openFiles, world.fatal]).to.deep.equal([1, false, 0, []]);
+      fixture.log.close(() => closes++);
+      fixture.time.pass(5000);
+      expect([closes, isAcknowledged(), fixture.disk.openFiles, fixture.fatalErrors]).to.deep.equal([1, false, 0, []]);
     }
   });
 
   for (const operation of ['write', 'sync', 'syncFolder'] as const)
     it(`waits for space during recovery if ${operation} fails, and makes the recovered batch durable`, () => {
-      world.disk.faults.fail({ operation: 'sync', code: 'ENOSPC' });
-      append(run('c', 2));
-      world.time.pass(50);
-      world.kill().disk.faults.fail({ operation, code: 'ENOSPC', times: ALWAYS });
-      const outcome = world.tryOpen();
-      world.time.pass(5000);
-      expect([world.isOpen, outcome.error]).to.deep.equal([false, null]);
-      world.disk.faults.heal();
-      world.time.pass(1000);
-      expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
-      world.crash().open();
-      expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
+      fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC' });
+      append(entryBatch('c', 2));
+      fixture.time.pass(50);
+      fixture.kill().disk.faults.fail({ operation, code: 'ENOSPC', times: ALWAYS });
+      const outcome = fixture.tryOpen();
+      fixture.time.pass(5000);
+      expect([fixture.isOpen, outcome.error]).to.deep.equal([false, null]);
+      fixture.disk.faults.heal();
+      fixture.time.pass(1000);
+      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
+      fixture.crash().open();
+      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
     });
 
   it('deletes the preallocated segment if recovery lacks space', () => {
-    world.kill().disk.faults.setFreeSpace(0);
-    world.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
-    world.tryOpen();
-    world.time.pass(50);
-    expect(world.names()).to.deep.equal(['0000000001.log']);
-    world.time.pass(1000);
-    expect(world.isOpen).to.equal(true);
+    fixture.kill().disk.faults.setFreeSpace(0);
+    fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
+    fixture.tryOpen();
+    fixture.time.pass(50);
+    expect(fixture.fileNames()).to.deep.equal(['0000000001.log']);
+    fixture.time.pass(1000);
+    expect(fixture.isOpen).to.equal(true);
   });
 
   for (const operation of ['remove', 'syncFolder'] as const)
     it(`retries the removal of old segments if ${operation} fails`, () => {
-      for (const index of [2, 3, 4]) world.append([run('c', index, 1, { fill: 5000 })]);
-      world.disk.faults.fail({ operation, code: 'ENOSPC', times: 3 });
-      world.log.release('c', 3);
-      world.time.pass(5000);
-      expect([world.names(), world.fatal]).to.deep.equal([['0000000003.log', '0000000004.log'], []]);
+      for (const index of [2, 3, 4]) fixture.append([entryBatch('c', index, 1, { fill: 5000 })]);
+      fixture.disk.faults.fail({ operation, code: 'ENOSPC', times: 3 });
+      fixture.log.release('c', 3);
+      fixture.time.pass(5000);
+      expect([fixture.fileNames(), fixture.fatalErrors]).to.deep.equal([['0000000003.log', '0000000004.log'], []]);
     });
 });

@@ -7,47 +7,47 @@ import { LogFile } from '../../node/observe/log-file.js';
 import { until } from '../integration/until.js';
 
 describe('diagnostic log file', () => {
-  let folder: string;
+  let directory: string;
   let path: string;
   let fd: number;
-  const text = () => fs.readFileSync(path, 'utf8');
+  const readLog = () => fs.readFileSync(path, 'utf8');
 
   beforeEach(() => {
-    folder = fs.mkdtempSync(join(tmpdir(), 'log-file-'));
-    path = join(folder, 'node.log');
+    directory = fs.mkdtempSync(join(tmpdir(), 'log-file-'));
+    path = join(directory, 'node.log');
     fd = fs.openSync(path, 'a');
   });
 
   afterEach(() => {
     fs.closeSync(fd);
-    fs.rmSync(folder, { recursive: true });
+    fs.rmSync(directory, { recursive: true });
   });
 
   it('writes all lines in order, including lines flushed at exit', async () => {
     const log = new LogFile(fd);
     log.write('first\n');
     log.write('second\n');
-    await until('both are written', () => text() === 'first\nsecond\n');
+    await until('both are written', () => readLog() === 'first\nsecond\n');
     log.write('last\n');
     log.flush();
-    expect(text()).to.equal('first\nsecond\nlast\n');
+    expect(readLog()).to.equal('first\nsecond\nlast\n');
   });
 
   describe('on a full disk', () => {
     const { write } = fs;
     /** Bytes that still fit. */
-    let room: number;
+    let free_bytes: number;
 
     beforeEach(() => {
-      room = 8;
+      free_bytes = 8;
       Object.assign(fs, {
         write: (...call: Parameters<typeof write>) => {
           // Whatever else this process writes goes to other disks.
           if (call[0] !== fd) return write(...call);
           const [, bytes, done] = call as unknown as [number, Buffer, (error: Error | null, written: number) => void];
-          if (room === 0) return setImmediate(done, Object.assign(new Error('no space'), { code: 'ENOSPC' }), 0);
-          const part = bytes.subarray(0, room);
-          room -= part.length;
+          if (free_bytes === 0) return setImmediate(done, Object.assign(new Error('no space'), { code: 'ENOSPC' }), 0);
+          const part = bytes.subarray(0, free_bytes);
+          free_bytes -= part.length;
           return write(fd, part, done);
         },
       });
@@ -60,13 +60,13 @@ describe('diagnostic log file', () => {
     it('resumes when space is freed, and counts the lines dropped at the buffer limit', async () => {
       const log = new LogFile(fd);
       log.write('first line\n');
-      await until('the bytes that fit are written', () => text() === 'first li');
+      await until('the bytes that fit are written', () => readLog() === 'first li');
       // The log may not have heard yet that some of the first line is written: all of it counts.
       log.write(`${'x'.repeat((1 << 20) - 'first line\n'.length - 1)}\n`);
       log.write('one too many\n');
       expect(log.droppedLines).to.equal(1);
-      room = Number.POSITIVE_INFINITY;
-      await until('the rest is written', () => /^first line\nx+\n$/.test(text()));
+      free_bytes = Number.POSITIVE_INFINITY;
+      await until('the rest is written', () => /^first line\nx+\n$/.test(readLog()));
     });
   });
 

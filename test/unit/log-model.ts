@@ -1,6 +1,6 @@
 /** What a log has to hold of its groups, told in the plainest way: every entry by itself. For the property test of the log. */
 import type { CheckpointEntry, LogLocation, StartRecord } from '../../node/storage/log.js';
-import type { TestRun } from './log-world.js';
+import type { TestEntryBatch } from './log-world.js';
 
 export interface ModelEntry {
   readonly term: number;
@@ -8,12 +8,12 @@ export interface ModelEntry {
   readonly place: LogLocation | null;
 }
 
-export class GroupModel {
+export class GroupLogModel {
   checkpoint: CheckpointEntry = { index: 0, term: 0 };
   released = 0;
   entries = new Map<number, ModelEntry>();
   /** Entries that contradict the checkpoint: the log forgets them with its next batch. */
-  dead = new Map<number, ModelEntry>();
+  discarded = new Map<number, ModelEntry>();
 
   get last(): number {
     return Math.max(this.checkpoint.index, ...this.entries.keys());
@@ -24,42 +24,45 @@ export class GroupModel {
     return index === this.checkpoint.index ? this.checkpoint.term : (this.entries.get(index)?.term ?? 0);
   }
 
-  copy(): GroupModel {
-    return Object.assign(new GroupModel(), this, { entries: new Map(this.entries), dead: new Map(this.dead) });
+  copy(): GroupLogModel {
+    return Object.assign(new GroupLogModel(), this, {
+      entries: new Map(this.entries),
+      discarded: new Map(this.discarded),
+    });
   }
 
   /** A snapshot stands in for the log. */
-  start({ index, term }: StartRecord | CheckpointEntry): void {
-    const keeps = this.entries.get(index)?.term === term;
-    for (const at of [...this.entries.keys()]) if (!keeps || at <= index) this.entries.delete(at);
+  applyStart({ index, term }: StartRecord | CheckpointEntry): void {
+    const matches = this.entries.get(index)?.term === term;
+    for (const at of [...this.entries.keys()]) if (!matches || at <= index) this.entries.delete(at);
   }
 
-  run({ first, count, term }: TestRun, place: LogLocation | null): void {
+  appendBatch({ first, count, term }: TestEntryBatch, place: LogLocation | null): void {
     for (const at of [...this.entries.keys()]) if (at >= first) this.entries.delete(at);
     for (let at = first; at < first + count; at++) this.entries.set(at, { term, place });
   }
 
   /** The log is read again: it goes where it does not continue its checkpoint. */
-  join(): void {
+  recover(): void {
     const { index, term } = this.checkpoint;
     if (index === 0 || this.entries.size === 0) return;
     const last = Math.max(...this.entries.keys());
     if (last >= index && (this.entries.get(index)?.term ?? term) === term) return;
-    this.dead = new Map([...this.dead, ...this.entries]);
+    this.discarded = new Map([...this.discarded, ...this.entries]);
     this.entries.clear();
   }
 
   /** Terms behind the checkpoint: what recovery has to tell. */
-  behindCheckpoint(): number[] {
+  termsAfterCheckpoint(): number[] {
     const terms: number[] = [];
     for (let at = this.checkpoint.index + 1; this.entries.has(at); at++) terms.push(this.entries.get(at)?.term ?? 0);
     return terms;
   }
 
   /** The oldest segment that the group needs. */
-  oldest(): number {
+  oldestSegment(): number {
     let oldest = Number.POSITIVE_INFINITY;
-    for (const [at, { place }] of [...this.entries, ...this.dead])
+    for (const [at, { place }] of [...this.entries, ...this.discarded])
       if (at > this.released) oldest = Math.min(oldest, place?.segment ?? Number.POSITIVE_INFINITY);
     return oldest;
   }

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import type { StartRecord } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
-import { GroupModel } from './log-model.js';
-import { describeRun, LogWorld, run, type TestRun } from './log-world.js';
+import { GroupLogModel } from './log-model.js';
+import { entryBatch, LogFixture, parseBatchHeader, type TestEntryBatch } from './log-world.js';
 
 const GROUPS = ['c', 's0', 's1'] as const;
 const group = fc.constantFrom(...GROUPS);
@@ -40,143 +40,149 @@ type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 type Append = typeof append extends fc.Arbitrary<infer T> ? T : never;
 type Snapshot = typeof snapshot extends fc.Arbitrary<infer T> ? T : never;
 
-class Trial {
-  readonly world = new LogWorld(4096).open();
-  readonly #models = new Map<string, GroupModel>(GROUPS.map((name) => [name, new GroupModel()]));
+class LogTrial {
+  readonly fixture = new LogFixture(4096).open();
+  readonly #models = new Map<string, GroupLogModel>(GROUPS.map((name) => [name, new GroupLogModel()]));
   #term = 1;
 
-  play(one: Step): void {
-    switch (one.kind) {
+  applyStep(action: Step): void {
+    switch (action.kind) {
       case 'append': {
-        const entry = this.#run(one.append);
-        this.#apply(entry, this.world.append([entry])[0] ?? null);
+        const entry = this.#nextBatch(action.append);
+        this.#recordBatch(entry, this.fixture.append([entry])[0] ?? null);
         break;
       }
       case 'checkpoint': {
-        const model = this.#model(one.group);
+        const model = this.#model(action.group);
         const { index } = model.checkpoint;
-        this.#setStore(one.group, index + Math.floor((model.last - index) * one.share), model.termAt.bind(model));
+        this.#setCheckpoint(
+          action.group,
+          index + Math.floor((model.last - index) * action.share),
+          model.termAt.bind(model),
+        );
         break;
       }
       case 'release': {
-        const model = this.#model(one.group);
+        const model = this.#model(action.group);
         const { index } = model.checkpoint;
-        model.released = Math.max(model.released, Math.floor(index * one.share));
-        this.world.log.release(one.group, model.released);
-        if (!one.settle) return;
-        this.world.time.settle();
+        model.released = Math.max(model.released, Math.floor(index * action.share));
+        this.fixture.log.release(action.group, model.released);
+        if (!action.settle) return;
+        this.fixture.time.settle();
         this.#checkSegments();
         break;
       }
       case 'snapshot': {
-        const start = this.#take(one.snapshot);
-        this.#model(start.group).start(start);
-        const entry = this.#run({ ...one.append, group: one.snapshot.group, back: 0 });
-        this.#apply(entry, this.world.append([entry], [], [start])[0] ?? null);
+        const start = this.#installSnapshot(action.snapshot);
+        this.#model(start.group).applyStart(start);
+        const entry = this.#nextBatch({ ...action.append, group: action.snapshot.group, back: 0 });
+        this.#recordBatch(entry, this.fixture.append([entry], [], [start])[0] ?? null);
         break;
       }
       case 'crash':
-        this.#crash(one);
+        this.#crash(action);
     }
     this.#checkReads();
   }
 
   /** Dies with an append on its way, and perhaps a snapshot that is in the checkpoint already. */
-  #crash(one: Extract<Step, { kind: 'crash' }>): void {
-    const { world } = this;
-    const starts = one.snapshot === null ? [] : [this.#take(one.snapshot)];
+  #crash(action: Extract<Step, { kind: 'crash' }>): void {
+    const { fixture } = this;
+    const starts = action.snapshot === null ? [] : [this.#installSnapshot(action.snapshot)];
     const before = new Map([...this.#models].map(([name, model]) => [name, model.copy()]));
-    for (const start of starts) this.#model(start.group).start(start);
-    const entry = this.#run(one.snapshot === null ? one.append : { ...one.append, group: one.snapshot.group, back: 0 });
-    this.#apply(entry, null);
-    let promised = false;
-    world.log.append({ hardStates: [], starts, entryBatches: [entry] }, () => {
-      promised = true;
+    for (const start of starts) this.#model(start.group).applyStart(start);
+    const entry = this.#nextBatch(
+      action.snapshot === null ? action.append : { ...action.append, group: action.snapshot.group, back: 0 },
+    );
+    this.#recordBatch(entry, null);
+    let isAcknowledged = false;
+    fixture.log.append({ hardStates: [], starts, entryBatches: [entry] }, () => {
+      isAcknowledged = true;
     });
-    for (let i = 0; i < one.steps; i++) world.time.step();
-    if (one.seed === 0) world.kill();
-    else world.crash({ seed: one.seed });
-    world.open();
-    const there = this.#terms(entry.group).includes(entry.term);
-    if (promised) expect(there, 'an acknowledged append survives').to.equal(true);
-    if (!there) for (const [name, model] of before) this.#models.set(name, model);
+    for (let i = 0; i < action.steps; i++) fixture.time.step();
+    if (action.seed === 0) fixture.kill();
+    else fixture.crash({ seed: action.seed });
+    fixture.open();
+    const isRecovered = this.#recoveredTerms(entry.group).includes(entry.term);
+    if (isAcknowledged) expect(isRecovered, 'an acknowledged append survives').to.equal(true);
+    if (!isRecovered) for (const [name, model] of before) this.#models.set(name, model);
     for (const [name, model] of this.#models) {
-      model.join();
+      model.recover();
       const { checkpoint } = model;
-      expect(this.#terms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
-        model.behindCheckpoint(),
+      expect(this.#recoveredTerms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
+        model.termsAfterCheckpoint(),
       );
-      const runs = world.recovered.get(name)?.batches ?? [];
+      const runs = fixture.recovered.get(name)?.batches ?? [];
       if (runs[0] !== undefined) expect(runs[0].first).to.equal(checkpoint.index + 1);
       for (const { first, count, term, location } of runs)
         for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
       // To be told anew.
-      world.log.release(name, model.released);
+      fixture.log.release(name, model.released);
     }
-    world.time.settle();
+    fixture.time.settle();
   }
 
   /** Segments stand in a row, as many as are needed and no more. */
   #checkSegments(): void {
-    const { world } = this;
-    const ids = world.names().flatMap((name) => parseSegmentName(name)?.id ?? []);
+    const { fixture } = this;
+    const ids = fixture.fileNames().flatMap((name) => parseSegmentName(name)?.id ?? []);
     const newest = (ids.at(-1) ?? 0) - 1;
-    const needed = [...this.#models.values()].map((model) => model.oldest());
+    const needed = [...this.#models.values()].map((model) => model.oldestSegment());
     const [oldest = 0] = ids;
     expect(oldest).to.equal(Math.min(newest, ...needed));
     expect(ids).to.deep.equal(ids.map((_, i) => oldest + i));
-    expect(world.log.findPin() === null).to.equal(oldest === newest);
+    expect(fixture.log.findPin() === null).to.equal(oldest === newest);
   }
 
   /** Nothing that is not released is lost. */
   #checkReads(): void {
-    const { world } = this;
+    const { fixture } = this;
     for (const [name, model] of this.#models)
       for (const [at, { term, place }] of model.entries) {
         if (place === null || at <= model.released) continue;
-        const bytes = world.read(place);
+        const bytes = fixture.read(place);
         if (!(bytes instanceof Buffer)) throw new Error(`entry ${at} of ${name}: ${bytes}`);
-        const head = describeRun(bytes);
-        expect(head).to.include({ group: name, term });
-        expect(at).to.be.within(head.first, head.first + head.count - 1);
+        const header = parseBatchHeader(bytes);
+        expect(header).to.include({ group: name, term });
+        expect(at).to.be.within(header.first, header.first + header.count - 1);
       }
   }
 
   /** A snapshot comes into the checkpoint. */
-  #take({ group, ahead, same }: Snapshot): StartRecord {
+  #installSnapshot({ group, ahead, same }: Snapshot): StartRecord {
     const model = this.#model(group);
     const index = model.checkpoint.index + ahead;
-    const there = model.entries.get(index)?.term;
-    if (!same || there === undefined) this.#term++;
-    const term = same && there !== undefined ? there : this.#term;
-    this.#setStore(group, index, () => term);
+    const existingTerm = model.entries.get(index)?.term;
+    if (!same || existingTerm === undefined) this.#term++;
+    const term = same && existingTerm !== undefined ? existingTerm : this.#term;
+    this.#setCheckpoint(group, index, () => term);
     return { group, index, term };
   }
 
-  #setStore(name: string, index: number, termAt: (index: number) => number): void {
+  #setCheckpoint(name: string, index: number, termAt: (index: number) => number): void {
     const checkpoint = { index, term: termAt(index) };
     this.#model(name).checkpoint = checkpoint;
-    this.world.checkpoints.set(name, checkpoint);
+    this.fixture.checkpoints.set(name, checkpoint);
   }
 
   /** Each run has a term of its own. */
-  #run({ group, count, fill, back }: Append): TestRun {
+  #nextBatch({ group, count, fill, back }: Append): TestEntryBatch {
     const { checkpoint, last } = this.#model(group);
     const first = Math.max(checkpoint.index, last - back) + 1;
-    return run(group, first, count, { term: ++this.#term, fill });
+    return entryBatch(group, first, count, { term: ++this.#term, fill });
   }
 
-  #apply(entry: TestRun, place: Parameters<GroupModel['run']>[1]): void {
-    for (const model of this.#models.values()) model.dead.clear();
-    this.#model(entry.group).run(entry, place);
+  #recordBatch(entry: TestEntryBatch, place: Parameters<GroupLogModel['appendBatch']>[1]): void {
+    for (const model of this.#models.values()) model.discarded.clear();
+    this.#model(entry.group).appendBatch(entry, place);
   }
 
-  #terms(group: string): number[] {
-    const runs = this.world.recovered.get(group)?.batches ?? [];
+  #recoveredTerms(group: string): number[] {
+    const runs = this.fixture.recovered.get(group)?.batches ?? [];
     return runs.flatMap(({ term, count }) => Array.from({ length: count }, () => term));
   }
 
-  #model(group: string): GroupModel {
+  #model(group: string): GroupLogModel {
     const model = this.#models.get(group);
     if (model === undefined) throw new Error(`no model of ${group}`);
     return model;
@@ -187,9 +193,9 @@ describe('write-ahead log under random operations', () => {
   it('keeps every unreleased entry, continues each checkpoint, and deletes unneeded segments', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
-        const trial = new Trial();
-        for (const one of steps) trial.play(one);
-        expect(trial.world.fatal).to.deep.equal([]);
+        const trial = new LogTrial();
+        for (const action of steps) trial.applyStep(action);
+        expect(trial.fixture.fatalErrors).to.deep.equal([]);
       }),
       { numRuns: Number(process.env['LOG_RUNS'] ?? 200) },
     );

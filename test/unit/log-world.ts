@@ -14,12 +14,12 @@ import {
 import type { File, FileError, FileSystem } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import type { CrashOutcome } from '../simulation/inode.js';
-import { seeded, VirtualTime } from './virtual-time.js';
+import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
-export const FOLDER = '/data/n1/log';
+export const LOG_DIRECTORY = '/data/n1/log';
 
 /** A run of the tests: 16 bytes of head, the group, and filling without zeros in it. */
-export function run(group: string, first: number, count = 1, options: { term?: number; fill?: number } = {}) {
+export function entryBatch(group: string, first: number, count = 1, options: { term?: number; fill?: number } = {}) {
   const bytes = Buffer.alloc(16 + group.length + (options.fill ?? 20 * count), `${group}${first}.`);
   bytes.writeUInt32BE(first, 0);
   bytes.writeUInt32BE(count, 4);
@@ -30,34 +30,36 @@ export function run(group: string, first: number, count = 1, options: { term?: n
 }
 
 /** A run as the tests hand it in. */
-export type TestRun = ReturnType<typeof run>;
+export type TestEntryBatch = ReturnType<typeof entryBatch>;
 
 /** A hard state of the tests. */
-export function vote(group: string, term: number, to: string): GroupHardState {
-  return { group, term, vote: to };
+export function vote(group: string, term: number, candidate: string): GroupHardState {
+  return { group, term, vote: candidate };
 }
 
-export function describeRun(bytes: Buffer): EntryBatchHeader {
+export function parseBatchHeader(bytes: Buffer): EntryBatchHeader {
   const group = bytes.toString('latin1', 16, 16 + bytes.readUInt32BE(12));
   return { group, first: bytes.readUInt32BE(0), count: bytes.readUInt32BE(4), term: bytes.readUInt32BE(8) };
 }
 
 /** What was recovered, short: `{ c: 'term 3 for n1, 1-4 5-5' }`. */
-export function summary(recovered: RecoveredGroups<EntryBatchHeader>): Record<string, string> {
+export function summarize(recovered: RecoveredGroups<EntryBatchHeader>): Record<string, string> {
   const groups = [...recovered].sort(([a], [b]) => (a < b ? -1 : 1));
   return Object.fromEntries(
     groups.map(([group, { term, vote, batches }]) => [
       group,
-      [`term ${term} for ${vote},`, ...batches.map((one) => `${one.first}-${one.first + one.count - 1}`)].join(' '),
+      [`term ${term} for ${vote},`, ...batches.map((batch) => `${batch.first}-${batch.first + batch.count - 1}`)].join(
+        ' ',
+      ),
     ]),
   );
 }
 
-export class LogWorld {
+export class LogFixture {
   readonly time = new VirtualTime();
   disk = new SimulatedDisk(this.time);
   files: FileSystem = this.disk.mount();
-  readonly fatal: FileError[] = [];
+  readonly fatalErrors: FileError[] = [];
   readonly segment_bytes: number;
   recovered: RecoveredGroups<EntryBatchHeader> = new Map();
   /** What checkpoints stand in for when the log is opened. */
@@ -82,9 +84,17 @@ export class LogWorld {
     const outcome: { error: FileError | null } = { error: null };
     const { files, time, segment_bytes, checkpoints } = this;
     this.#opened = null;
-    const fatal = (error: FileError) => this.fatal.push(error);
+    const fatal = (error: FileError) => this.fatalErrors.push(error);
     openLog(
-      { files, scheduler: time, directory: FOLDER, segment_bytes, checkpoints, decodeHeader: describeRun, fatal },
+      {
+        files,
+        scheduler: time,
+        directory: LOG_DIRECTORY,
+        segment_bytes,
+        checkpoints,
+        decodeHeader: parseBatchHeader,
+        fatal,
+      },
       (error, opened) => {
         outcome.error = error;
         if (opened !== null) ({ log: this.#opened, recoveredLog: this.recovered } = opened);
@@ -103,7 +113,7 @@ export class LogWorld {
   }
 
   /** How the log is refused. */
-  refusal(): StorageError {
+  expectOpenError(): StorageError {
     const outcome = this.tryOpen();
     this.time.settle();
     if (!(outcome.error instanceof StorageError))
@@ -113,7 +123,7 @@ export class LogWorld {
   }
 
   /** Appends runs and lets them become durable. */
-  append(entryBatches: TestRun[], hardStates: GroupHardState[] = [], starts: StartRecord[] = []): LogLocation[] {
+  append(entryBatches: TestEntryBatch[], hardStates: GroupHardState[] = [], starts: StartRecord[] = []): LogLocation[] {
     let result: LogLocation[] | null = null;
     this.log.append({ hardStates, starts, entryBatches }, (places) => {
       result = places;
@@ -144,14 +154,14 @@ export class LogWorld {
   /** The power goes: what was not synced is lost, or meets the fate that is given or drawn. */
   crash(options: { fate?: CrashOutcome; seed?: number } = { fate: 'lost' }): this {
     const { fate, seed = 1 } = options;
-    this.disk.crash(fate === undefined ? { random: seeded(seed) } : { random: seeded(seed), fate });
+    this.disk.crash(fate === undefined ? { random: xorshiftRandom(seed) } : { random: xorshiftRandom(seed), fate });
     this.files = this.disk.mount();
     this.time.settle();
     return this;
   }
 
   path(segment: number): string {
-    return `${FOLDER}/${String(segment).padStart(10, '0')}.log`;
+    return `${LOG_DIRECTORY}/${String(segment).padStart(10, '0')}.log`;
   }
 
   contents(segment: number): Buffer {
@@ -159,15 +169,15 @@ export class LogWorld {
   }
 
   /** Changes bytes of a segment, durably. */
-  put(segment: number, offset: number, bytes: Buffer): this {
+  overwrite(segment: number, offset: number, bytes: Buffer): this {
     this.#withFile(segment, (file) => file.write(offset, bytes, () => file.sync(() => file.close(() => {}))));
     return this;
   }
 
-  names(): string[] {
+  fileNames(): string[] {
     let names: string[] = [];
-    this.files.list(FOLDER, (error, found) => {
-      if (error === null) names = found;
+    this.files.list(LOG_DIRECTORY, (error, listed) => {
+      if (error === null) names = listed;
     });
     this.time.settle();
     return names;

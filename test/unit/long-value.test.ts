@@ -9,12 +9,12 @@ import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
 import { okReply } from '../terminal/screen-world.js';
-import { watched } from './watched-screen.js';
+import { healthyScreen } from './watched-screen.js';
 
 const look = createTheme({ ascii: false, colour: false });
 const WIDTH = 100;
 
-function shown(value: unknown): string[] {
+function renderValue(value: unknown): string[] {
   const rows = replyRows(okReply('dequeue', value, { ms: 2 }), WIDTH, look);
   return rows.map((row) => rowText(row, look));
 }
@@ -22,7 +22,7 @@ function shown(value: unknown): string[] {
 describe('long values in the TUI', () => {
   const nested = [[[[[[['deep']]]]]]];
   const order = { lines: Array.from({ length: 300 }, (_, n) => ({ sku: `A-${n}`, n })), last: 'THE-END' };
-  for (const [what, value] of [
+  for (const [label, value] of [
     ['an object', order],
     ['a string', 'some words, and more. '.repeat(500)],
     ['wide characters', '宽字é'.repeat(20_000)],
@@ -30,8 +30,8 @@ describe('long values in the TUI', () => {
     ['bytes', Buffer.alloc(33, 7)],
     ['a deeply nested value', nested],
   ] as const)
-    it(`shows the whole value and its size: ${what}`, () => {
-      const [first, ...rows] = shown(value);
+    it(`shows the whole value and its size: ${label}`, () => {
+      const [first, ...rows] = renderValue(value);
       const last = rows.pop();
       expect(first).to.match(/^ {2}✓ [\d.]+ [km]?B +n1 2\.0ms$/i);
       expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp scrolls to the start$/i);
@@ -41,15 +41,15 @@ describe('long values in the TUI', () => {
     });
 
   it('shows a short value compactly', () => {
-    expect(shown({ a: 1 })).to.have.length(1);
-    expect(shown('x'.repeat(500))).to.have.length.below(8);
+    expect(renderValue({ a: 1 })).to.have.length(1);
+    expect(renderValue('x'.repeat(500))).to.have.length.below(8);
   });
 });
 
 describe('long text output in the TUI', () => {
-  const shownAfter = (result: unknown) => {
+  const renderResult = (result: unknown) => {
     const line = 'help';
-    const screen = watched();
+    const screen = healthyScreen();
     screen.store.dispatch({ kind: 'output', change: { do: 'queued', id: 900, line } });
     const reply = successReply(line, { result }, null);
     screen.store.dispatch({ kind: 'output', change: { do: 'replied', id: 900, reply } });
@@ -59,12 +59,12 @@ describe('long text output in the TUI', () => {
   };
 
   it('scrolls to the start of a long text', () => {
-    const { first, below } = shownAfter({ word: null, usage: null, text: 'line\n'.repeat(100) });
+    const { first, below } = renderResult({ word: null, usage: null, text: 'line\n'.repeat(100) });
     expect(first).to.match(/^. help/);
     expect(below).to.be.above(50);
   });
 
   it('stays scrolled to the bottom for a short text', () => {
-    expect(shownAfter({ text: 'one\ntwo' }).below).to.equal(0);
+    expect(renderResult({ text: 'one\ntwo' }).below).to.equal(0);
   });
 });

@@ -23,7 +23,7 @@ export class Loopback implements Env {
   }
 
   /** Lets `ms` pass. */
-  pass(ms: number): void {
+  advance(ms: number): void {
     for (const end = this.#time.now() + ms; this.#time.step(end); );
   }
 }

@@ -6,7 +6,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { FakeGroup, type Outcome } from './fake-group.js';
+import { FakeGroup, type FakeOutcome } from './fake-group.js';
 
 /** The group. Cluster time is that of the world. */
 export class MachineGroup extends FakeGroup {
@@ -19,15 +19,15 @@ export class MachineGroup extends FakeGroup {
     this.#scheduler = scheduler;
   }
 
-  override apply(command: Envelope): Outcome {
-    const outcome = this.#enter(encodeCommandEntry(encodeEnvelope(command)));
+  override apply(command: Envelope): FakeOutcome {
+    const outcome = this.#applyEntry(encodeCommandEntry(encodeEnvelope(command)));
     if (command.session === 0 && outcome !== 'pending' && outcome.ok)
       this.sessions.set(decode(outcome.result) as number, 'client');
     return outcome;
   }
 
-  override end(session: number): void {
-    this.#enter(encodeExpireEntry([session]));
+  override endSession(session: number): void {
+    this.#applyEntry(encodeExpireEntry([session]));
   }
 
   /** Waits run out by ticks. */
@@ -40,31 +40,31 @@ export class MachineGroup extends FakeGroup {
     return decode(outcome.bytes);
   }
 
-  #enter(entry: Buffer): Outcome {
+  #applyEntry(entry: Buffer): FakeOutcome {
     const { outcome, settled, ended } = this.#machine.applyEntry(entry, {
       index: ++this.index,
       term: this.term,
       time: Math.floor(this.#scheduler.now()),
     });
     for (const session of ended) this.sessions.delete(session);
-    for (const one of settled) this.settle(one.session, one.lane, told(one.outcome));
-    this.#tick();
-    return outcome === undefined ? { ok: true, result: encode(null) } : told(outcome);
+    for (const command of settled) this.settle(command.session, command.lane, toFakeOutcome(command.outcome));
+    this.#scheduleTick();
+    return outcome === undefined ? { ok: true, result: encode(null) } : toFakeOutcome(outcome);
   }
 
-  #tick(): void {
+  #scheduleTick(): void {
     const due_ms = this.#machine.deadline();
     if (due_ms >= this.#tickAt_ms) return;
     this.#tickAt_ms = due_ms;
     this.#scheduler.after(Math.max(1, Math.ceil(due_ms - this.#scheduler.now())), () => {
       if (this.#tickAt_ms !== due_ms) return;
       this.#tickAt_ms = Number.POSITIVE_INFINITY;
-      this.#enter(encodeTickEntry());
+      this.#applyEntry(encodeTickEntry());
     });
   }
 }
 
-function told(outcome: Applied): Outcome {
+function toFakeOutcome(outcome: Applied): FakeOutcome {
   switch (outcome.form) {
     case 'result':
       return { ok: true, result: Buffer.from(outcome.bytes) };

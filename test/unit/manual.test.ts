@@ -52,8 +52,8 @@ describe('manual', () => {
     });
 
     it(`mentions only existing npm scripts in ${page}`, () => {
-      const named = [...read(page).matchAll(/npm run (?:-s )?([\w:]+)/g)].map(([, script]) => script);
-      expect(Object.keys(scripts)).to.include.members(named);
+      const mentioned = [...read(page).matchAll(/npm run (?:-s )?([\w:]+)/g)].map(([, script]) => script);
+      expect(Object.keys(scripts)).to.include.members(mentioned);
     });
   }
 

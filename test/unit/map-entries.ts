@@ -13,8 +13,8 @@ import {
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { openEntry } from './entries.js';
-import { newcomer } from './map-words.js';
-import { envelopeOf } from './replica.js';
+import { testMember } from './map-words.js';
+import { commandEnvelope } from './replica.js';
 
 const id = fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5');
 const shard = fc.constantFrom('s0', 's1', 's2');
@@ -39,32 +39,36 @@ export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<inf
   const { machine, cluster } = createCoordinationMachine();
   const entries: Buffer[] = [];
   let lane = 0;
-  const enter = (entry: Buffer): void => {
+  const applyEntry = (entry: Buffer): void => {
     entries.push(entry);
     machine.applyEntry(entry, { index: entries.length, term: 1, time: 0 });
   };
   const command = <N extends OperationName>(name: N, argument: ArgumentOf<N>): void => {
     lane++;
-    enter(encodeCommandEntry(envelopeOf('c', 1, lane, name, argument, { confirmed: lane - 1 })));
+    applyEntry(encodeCommandEntry(commandEnvelope('c', 1, lane, name, argument, { confirmed: lane - 1 })));
   };
-  enter(openEntry('cli', 10_000));
-  for (const one of steps) {
-    if ('found' in one) {
-      enter(encodeBootstrapEntry('test#1', one.shards, 3, one.found.map(newcomer)));
-    } else if ('join' in one) {
-      const [name, address, incarnation] = newcomer(one.join);
-      command('member.join', [name, one.moved ? 'elsewhere:1' : address, one.other ? 'other data' : incarnation]);
-    } else if ('leave' in one) {
-      command('member.leave', [one.leave]);
-    } else if ('place' in one) {
-      const epoch = (cluster.placement(one.place)?.epoch ?? 1) - one.late;
-      enter(encodePlaceEntry([[one.place, Math.max(0, epoch), one.replicas, one.led ? (one.replicas[0] ?? '') : '']]));
-    } else if ('settle' in one) {
-      const epoch = (cluster.placement(one.settle)?.epoch ?? 1) - one.late;
-      enter(encodeSettledEntry([[one.settle, Math.max(0, epoch)]]));
+  applyEntry(openEntry('cli', 10_000));
+  for (const change of steps) {
+    if ('found' in change) {
+      applyEntry(encodeBootstrapEntry('test#1', change.shards, 3, change.found.map(testMember)));
+    } else if ('join' in change) {
+      const [name, address, incarnation] = testMember(change.join);
+      command('member.join', [name, change.moved ? 'elsewhere:1' : address, change.other ? 'other data' : incarnation]);
+    } else if ('leave' in change) {
+      command('member.leave', [change.leave]);
+    } else if ('place' in change) {
+      const epoch = (cluster.placement(change.place)?.epoch ?? 1) - change.late;
+      applyEntry(
+        encodePlaceEntry([
+          [change.place, Math.max(0, epoch), change.replicas, change.led ? (change.replicas[0] ?? '') : ''],
+        ]),
+      );
+    } else if ('settle' in change) {
+      const epoch = (cluster.placement(change.settle)?.epoch ?? 1) - change.late;
+      applyEntry(encodeSettledEntry([[change.settle, Math.max(0, epoch)]]));
     } else {
-      const since = (cluster.member(one.gone)?.since ?? 1) - one.late;
-      enter(encodeRemovalEntry([[one.gone, Math.max(0, since)]]));
+      const since = (cluster.member(change.gone)?.since ?? 1) - change.late;
+      applyEntry(encodeRemovalEntry([[change.gone, Math.max(0, since)]]));
     }
   }
   return entries;

@@ -1,16 +1,16 @@
 /** The store of messages: bodies come and go between memory and the state store, and nobody can tell by what is answered. */
 import { expect } from 'chai';
 import { MessageStore } from '../../node/services/messages/messages.js';
-import { type ShownRow, shownRows } from './message-store-rows.js';
-import { drain, fill, stored } from './message-words.js';
+import { type ComparableRow, comparableRows } from './message-store-rows.js';
+import { createMessageStore, drain, fill } from './message-words.js';
 
 describe('message store paging', () => {
   describe('with evicted bodies', () => {
     it('evicts the bodies farthest from the front of a queue first, and returns the same messages', () => {
-      const { stateStore, store } = stored();
+      const { stateStore, store } = createMessageStore();
       fill(store, 1, 4000, 256);
       fill(store, 1, 1000, 256, 'near');
-      const before = shownRows(store);
+      const before = comparableRows(store);
       stateStore.checkpoint(store);
       store.evictBodies(640_000);
       expect(store.resident).to.be.within(500_000, 640_000);
@@ -20,13 +20,13 @@ describe('message store paging', () => {
       drain(store, 3100, 256);
       expect(stateStore.reads, 'the rest is read back one page at a time').to.be.within(10, 16);
       const near = before.filter(([key]) => key.startsWith(hex('near')));
-      const rest = restoredFrom(near);
+      const rest = storeFromRows(near);
       drain(rest, 900, 256, 'near');
-      expect(shownRows(store)).to.deep.equal(shownRows(rest));
+      expect(comparableRows(store)).to.deep.equal(comparableRows(rest));
     });
 
     it('reads back only the unconsumed part of a message page', () => {
-      const { stateStore, store } = stored();
+      const { stateStore, store } = createMessageStore();
       fill(store, 1, 240, 256);
       stateStore.checkpoint(store);
       drain(store, 200, 256);
@@ -38,13 +38,13 @@ describe('message store paging', () => {
     });
 
     it('never evicts a body that is not yet in the state store', () => {
-      const { stateStore, store } = stored();
+      const { stateStore, store } = createMessageStore();
       fill(store, 1, 500, 256);
       const { resident } = store;
       store.evictBodies(0);
       expect(store.resident, 'not yet in a checkpoint').to.equal(resident);
       store.beginCheckpoint();
-      while (!stateStore.take(store, 1 << 20));
+      while (!stateStore.writeSlice(store, 1 << 20));
       store.evictBodies(0);
       expect(store.resident, 'written but not flushed').to.equal(resident);
       stateStore.flush(store);
@@ -55,49 +55,49 @@ describe('message store paging', () => {
     });
 
     it("produces the same rows regardless of eviction and of the store's history", () => {
-      const { stateStore, open, store } = stored();
+      const { stateStore, open, store } = createMessageStore();
       fill(store, 1, 1000, 256);
       drain(store, 300, 256);
       fill(store, 1, 10, 5, 'a');
       stateStore.checkpoint(store);
-      const rows = shownRows(store);
+      const rows = comparableRows(store);
       store.evictBodies(50_000);
-      expect(shownRows(store)).to.deep.equal(rows);
+      expect(comparableRows(store)).to.deep.equal(rows);
       const loaded = open();
       stateStore.restore(loaded);
-      expect(shownRows(loaded)).to.deep.equal(rows);
-      const other = new MessageStore();
-      fill(other, 1, 10, 5, 'a');
-      fill(other, 301, 1000, 256);
-      expect(shownRows(other)).to.deep.equal(rows);
+      expect(comparableRows(loaded)).to.deep.equal(rows);
+      const otherPage = new MessageStore();
+      fill(otherPage, 1, 10, 5, 'a');
+      fill(otherPage, 301, 1000, 256);
+      expect(comparableRows(otherPage)).to.deep.equal(rows);
     });
 
     it('throws if a page in the state store is missing or inconsistent', () => {
-      const { stateStore, store } = stored();
+      const { stateStore, store } = createMessageStore();
       fill(store, 1, 3, 10);
       stateStore.checkpoint(store);
       store.evictBodies(0);
       const [key = ''] = stateStore.rows.keys();
       const row = stateStore.rows.get(key) as Buffer;
-      const met = (value: Buffer): void => {
+      const readWithRow = (value: Buffer): void => {
         stateStore.rows.set(key, value);
         store.getOrCreate('jobs').firstReady();
       };
-      const other = (count: number, bytes: number): Buffer => {
-        const { stateStore: another, store: source } = stored();
+      const otherPage = (count: number, bytes: number): Buffer => {
+        const { stateStore: another, store: source } = createMessageStore();
         fill(source, 1, count, bytes);
         another.checkpoint(source);
         return [...another.rows.values()][0] as Buffer;
       };
-      expect(() => met(other(3, 11))).to.throw(
+      expect(() => readWithRow(otherPage(3, 11))).to.throw(
         'message 1 of queue jobs has 10 bytes, but in the state store message 1 has 11',
       );
-      expect(() => met(other(2, 10))).to.throw(
+      expect(() => readWithRow(otherPage(2, 10))).to.throw(
         'the message page at 1 of queue jobs should have 3 messages, but the state store has 2',
       );
-      expect(() => met(Buffer.concat([row, Buffer.from('x')]))).to.throw('31 bytes of bodies instead of 30');
-      expect(() => met(row.subarray(0, 20))).to.throw('is truncated');
-      expect(() => met(Buffer.concat([Buffer.from([9]), row.subarray(1)]))).to.throw('format 9');
+      expect(() => readWithRow(Buffer.concat([row, Buffer.from('x')]))).to.throw('31 bytes of bodies instead of 30');
+      expect(() => readWithRow(row.subarray(0, 20))).to.throw('is truncated');
+      expect(() => readWithRow(Buffer.concat([Buffer.from([9]), row.subarray(1)]))).to.throw('format 9');
       stateStore.rows.delete(key);
       expect(() => store.getOrCreate('jobs').findBody(2)).to.throw(
         'message page at 1 of queue jobs is neither in memory nor',
@@ -110,7 +110,7 @@ describe('message store paging', () => {
 
   describe('after a restart', () => {
     it('starts with nothing dirty, and loads bodies on demand', () => {
-      const { stateStore, open, store } = stored();
+      const { stateStore, open, store } = createMessageStore();
       fill(store, 1, 1000, 256);
       stateStore.checkpoint(store);
       const loaded = open();
@@ -125,7 +125,7 @@ describe('message store paging', () => {
     });
 
     it('does not restore deleted messages', () => {
-      const { stateStore, open, store } = stored();
+      const { stateStore, open, store } = createMessageStore();
       fill(store, 1, 1000, 256);
       stateStore.checkpoint(store);
       drain(store, 300, 256);
@@ -139,7 +139,7 @@ describe('message store paging', () => {
       ]);
       expect(loaded.getOrCreate('jobs').firstReady()?.id).to.equal(301);
       expect(loaded.getOrCreate('jobs').findBody(403)).to.equal(undefined);
-      expect(shownRows(loaded)).to.deep.equal(shownRows(store));
+      expect(comparableRows(loaded)).to.deep.equal(comparableRows(store));
       expect(stateStore.checkpoint(loaded)).to.equal(0);
       drain(loaded, loaded.size, 256);
       stateStore.checkpoint(loaded);
@@ -147,15 +147,15 @@ describe('message store paging', () => {
     });
 
     it('rejects malformed rows', () => {
-      const { stateStore, open, store } = stored();
+      const { stateStore, open, store } = createMessageStore();
       fill(store, 1, 20, 8);
       stateStore.checkpoint(store);
       drain(store, 1, 8);
       stateStore.checkpoint(store);
       const [[first, bodies], [second, states]] = [...stateStore.rows].sort() as [[string, Buffer], [string, Buffer]];
       const load = (...rows: [string, Buffer][]) => {
-        const into = open();
-        for (const [key, value] of rows) into.load(Buffer.from(key, 'hex'), value);
+        const target = open();
+        for (const [key, value] of rows) target.load(Buffer.from(key, 'hex'), value);
       };
       load([first, bodies], [second, states]);
       expect(() => load([second, states])).to.throw('no preceding row of messages');
@@ -172,7 +172,7 @@ describe('message store paging', () => {
     });
 
     it('continues appending after the last restored message', () => {
-      const { stateStore, open, store } = stored();
+      const { stateStore, open, store } = createMessageStore();
       fill(store, 1, 10, 256);
       stateStore.checkpoint(store);
       const loaded = open();
@@ -184,23 +184,23 @@ describe('message store paging', () => {
     });
 
     it('does not rewrite the bodies of a large restored page on append', () => {
-      const { stateStore, open, store } = stored();
+      const { stateStore, open, store } = createMessageStore();
       fill(store, 1, 100, 256);
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
       fill(loaded, 101, 101, 256);
-      const bytes = stateStore.bytesTold;
+      const bytes = stateStore.bytesWritten;
       expect(stateStore.checkpoint(loaded)).to.equal(1);
-      expect(stateStore.bytesTold - bytes).to.be.within(256, 300);
+      expect(stateStore.bytesWritten - bytes).to.be.within(256, 300);
       drain(loaded, 101, 256);
     });
   });
 
   describe('prefetching', () => {
     /** A store of queues with 4,000 messages of 256 bytes each, all bodies away. */
-    function away(...queues: string[]) {
-      const { stateStore, store } = stored();
+    function storeWithEvictedBodies(...queues: string[]) {
+      const { stateStore, store } = createMessageStore();
       for (const queue of queues) fill(store, 1, 4000, 256, queue);
       stateStore.checkpoint(store);
       store.evictBodies(0);
@@ -208,11 +208,11 @@ describe('message store paging', () => {
     }
 
     it('loads bodies ahead of consumption, only for queues that are being consumed', () => {
-      const { stateStore, store } = away('jobs', 'idle');
+      const { stateStore, store } = storeWithEvictedBodies('jobs', 'idle');
       let missed = 0;
-      for (let turn = 0; turn < 35; turn++) {
+      for (let iteration = 0; iteration < 35; iteration++) {
         const { reads } = stateStore;
-        drain(store, turn === 0 ? 1 : 100, 256);
+        drain(store, iteration === 0 ? 1 : 100, 256);
         missed += stateStore.reads - reads;
         store.prefetch(1 << 20);
       }
@@ -223,7 +223,7 @@ describe('message store paging', () => {
     });
 
     it('loads nothing for a queue that has been fully consumed', () => {
-      const { stateStore, store } = away('jobs');
+      const { stateStore, store } = storeWithEvictedBodies('jobs');
       drain(store, 4000, 256);
       const { reads } = stateStore;
       store.prefetch(1 << 20);
@@ -232,7 +232,7 @@ describe('message store paging', () => {
     });
 
     it('exceeds the byte budget by at most one page, and loads nothing without consumption', () => {
-      const { stateStore, store } = away('jobs');
+      const { stateStore, store } = storeWithEvictedBodies('jobs');
       store.prefetch(1 << 20);
       expect(stateStore.reads).to.equal(0);
       drain(store, 300, 256);
@@ -241,7 +241,7 @@ describe('message store paging', () => {
       expect(stateStore.reads - reads, 'one page').to.equal(1);
       store.prefetch(100_000);
       expect(stateStore.reads - reads, 'two more').to.equal(3);
-      for (let turn = 0; turn < 10_000; turn++) store.prefetch(1 << 20);
+      for (let iteration = 0; iteration < 10_000; iteration++) store.prefetch(1 << 20);
       const credit = stateStore.reads - reads;
       expect(credit, 'in proportion').to.be.within(3, 6);
       store.evictBodies(0);
@@ -250,7 +250,7 @@ describe('message store paging', () => {
     });
 
     it('prefetches for every queue that is being consumed', () => {
-      const { stateStore, store } = away('a', 'b', 'c');
+      const { stateStore, store } = storeWithEvictedBodies('a', 'b', 'c');
       for (const queue of ['a', 'b', 'c']) drain(store, 50, 256, queue);
       store.prefetch(200_000);
       const { reads } = stateStore;
@@ -261,7 +261,7 @@ describe('message store paging', () => {
 });
 
 /** A store with these rows. */
-function restoredFrom(rows: readonly ShownRow[]): MessageStore {
+function storeFromRows(rows: readonly ComparableRow[]): MessageStore {
   const store = new MessageStore();
   for (const [key, value] of rows) store.load(Buffer.from(key, 'hex'), Buffer.from(value, 'latin1'));
   return store;

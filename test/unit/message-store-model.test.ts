@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import type { MessageQueue } from '../../node/services/messages/message-queue.js';
 import { MessageStore } from '../../node/services/messages/messages.js';
 import { markDelivered, STATES, withState } from '../../node/services/messages/states.js';
-import { StoredMessages, shownRows } from './message-store-rows.js';
+import { comparableRows, FakeMessageStateStore } from './message-store-rows.js';
 
 /** Changes the state bits of a message. Returns false if the message is not in `state`. */
 function change(queue: MessageQueue, id: number, state: number, next: (word: number) => number): boolean {
@@ -33,16 +33,16 @@ type Step =
   | { do: 'prefetch'; bytes: number }
   | { do: 'restart' };
 
-interface Kept {
+interface ModelMessage {
   readonly id: number;
   readonly body: Buffer;
   /** How often it was lent, and whether it is now. */
-  readonly times: number;
-  readonly lent: boolean;
+  readonly deliveries: number;
+  readonly isReserved: boolean;
 }
 
 /** Queues of a model, by name, their messages by id. */
-type Lists = Map<string, Kept[]>;
+type ModelQueues = Map<string, ModelMessage[]>;
 
 const QUEUES = ['jobs', 'a', 'jobs-2'];
 
@@ -104,22 +104,22 @@ const steps = fc.array(
 );
 
 /** The store, and next to it lists. */
-class Pair {
-  readonly stateStore = new StoredMessages();
+class StoreAndModel {
+  readonly stateStore = new FakeMessageStateStore();
   store = new MessageStore(this.stateStore.read);
-  lists: Lists = emptyLists();
+  lists: ModelQueues = emptyLists();
   /** The lists as they were at the cut under way, and at the last one that was flushed. */
-  atCut: Lists | undefined;
-  flushed: Lists = emptyLists();
+  atCheckpoint: ModelQueues | undefined;
+  flushed: ModelQueues = emptyLists();
   /** Since the last cut. */
-  #appended = false;
-  #next = 1;
+  #hasAppended = false;
+  #nextId = 1;
 
-  take(step: Step): void {
+  applyStep(step: Step): void {
     switch (step.do) {
       case 'append':
-        for (const one of step.lengths) this.#append(step.queue, one);
-        this.#next += step.skip;
+        for (const item of step.lengths) this.#append(step.queue, item);
+        this.#nextId += step.skip;
         break;
       case 'shift':
         for (let i = 0; i < step.count; i++) this.#shift(step.queue);
@@ -128,27 +128,27 @@ class Pair {
         for (const which of step.which) this.#remove(step.queue, which);
         break;
       case 'lend':
-        for (let i = 0; i < step.count; i++) this.#lend(step.queue);
+        for (let i = 0; i < step.count; i++) this.#reserve(step.queue);
         break;
       case 'requeue':
-        for (const which of step.which) this.giveBack(step.queue, which);
+        for (const which of step.which) this.requeue(step.queue, which);
         break;
       case 'cut':
-        if (this.atCut !== undefined) break;
-        this.atCut = copyOf(this.lists);
-        this.#appended = false;
+        if (this.atCheckpoint !== undefined) break;
+        this.atCheckpoint = copyOf(this.lists);
+        this.#hasAppended = false;
         this.store.beginCheckpoint();
         expect(this.store.dirtyBytes, 'nothing has changed since the checkpoint started').to.equal(0);
         break;
       case 'write':
-        if (this.atCut !== undefined) this.#write(step.bytes, step.to_end, this.atCut);
+        if (this.atCheckpoint !== undefined) this.#write(step.bytes, step.to_end, this.atCheckpoint);
         break;
       case 'shrink':
         this.store.evictBodies(step.bytes);
-        if (this.atCut === undefined && this.store.dirtyBytes === 0) {
-          const spare = this.#appended ? QUEUES.length * 65_536 : 0;
+        if (this.atCheckpoint === undefined && this.store.dirtyBytes === 0) {
+          const slack_bytes = this.#hasAppended ? QUEUES.length * 65_536 : 0;
           expect(this.store.resident, 'everything is evictable, except pages that are open for appends').to.be.at.most(
-            step.bytes + spare,
+            step.bytes + slack_bytes,
           );
         }
         break;
@@ -157,10 +157,10 @@ class Pair {
         break;
       case 'restart':
         this.store = new MessageStore(this.stateStore.read);
-        this.stateStore.lose();
+        this.stateStore.discardPending();
         this.stateStore.restore(this.store);
         this.lists = copyOf(this.flushed);
-        this.atCut = undefined;
+        this.atCheckpoint = undefined;
         expect(this.store.dirtyBytes, 'a restored store has nothing dirty').to.equal(0);
         expect(this.store.resident, 'bodies stay in the state store until they are needed').to.equal(0);
         break;
@@ -174,21 +174,21 @@ class Pair {
       const backlog = this.store.getOrCreate(name);
       expect(backlog.size).to.equal(list.length);
       expect(backlog.bytes).to.equal(list.reduce((sum, { body }) => sum + body.length, 0));
-      const ready = list.filter(({ lent }) => !lent);
+      const ready = list.filter(({ isReserved }) => !isReserved);
       expect(backlog.readyCount).to.equal(ready.length);
       const first = backlog.firstReady();
       expect(first?.id).to.equal(ready[0]?.id);
-      if (first !== undefined) same(first.body, ready[0]?.body);
+      if (first !== undefined) expectSameBody(first.body, ready[0]?.body);
       size += list.length;
     }
     expect(this.store.size).to.equal(size);
   }
 
-  #append(name: string, of: number): void {
-    const body = Buffer.alloc(of, `${this.#next}.`);
-    const id = this.#next++;
-    this.#appended = true;
-    this.#list(name).push({ id, body: Buffer.from(body), times: 0, lent: false });
+  #append(name: string, size: number): void {
+    const body = Buffer.alloc(size, `${this.#nextId}.`);
+    const id = this.#nextId++;
+    this.#hasAppended = true;
+    this.#list(name).push({ id, body: Buffer.from(body), deliveries: 0, isReserved: false });
     this.store.getOrCreate(name).append(id, body);
     body.fill(0);
   }
@@ -196,32 +196,32 @@ class Pair {
   #shift(name: string): void {
     const first = this.store.getOrCreate(name).firstReady();
     const list = this.#list(name);
-    const at = list.findIndex(({ lent }) => !lent);
+    const at = list.findIndex(({ isReserved }) => !isReserved);
     const [expected] = at === -1 ? [] : list.splice(at, 1);
     expect(first?.id).to.equal(expected?.id);
     if (first === undefined) return;
     expect(this.store.getOrCreate(name).remove(first.id)).to.equal(true);
-    same(first.body, expected?.body);
+    expectSameBody(first.body, expected?.body);
   }
 
-  #lend(name: string): void {
+  #reserve(name: string): void {
     const list = this.#list(name);
-    const at = list.findIndex(({ lent }) => !lent);
-    const one = list[at];
-    if (one === undefined) return;
-    expect(lend(this.store.getOrCreate(name), one.id)).to.equal(true);
-    expect(lend(this.store.getOrCreate(name), one.id), 'twice').to.equal(false);
-    list[at] = { ...one, times: one.times + 1, lent: true };
+    const at = list.findIndex(({ isReserved }) => !isReserved);
+    const item = list[at];
+    if (item === undefined) return;
+    expect(lend(this.store.getOrCreate(name), item.id)).to.equal(true);
+    expect(lend(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
+    list[at] = { ...item, deliveries: item.deliveries + 1, isReserved: true };
   }
 
   /** Gives back one of those that are lent; with `which` left out all. */
-  giveBack(name: string, which?: number): void {
+  requeue(name: string, which?: number): void {
     const list = this.#list(name);
-    const lent = list.filter((one) => one.lent);
-    for (const one of which === undefined ? lent : lent.slice(which % Math.max(1, lent.length)).slice(0, 1)) {
-      expect(giveBack(this.store.getOrCreate(name), one.id)).to.equal(true);
-      expect(giveBack(this.store.getOrCreate(name), one.id), 'twice').to.equal(false);
-      list[list.indexOf(one)] = { ...one, lent: false };
+    const lent = list.filter((item) => item.isReserved);
+    for (const item of which === undefined ? lent : lent.slice(which % Math.max(1, lent.length)).slice(0, 1)) {
+      expect(giveBack(this.store.getOrCreate(name), item.id)).to.equal(true);
+      expect(giveBack(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
+      list[list.indexOf(item)] = { ...item, isReserved: false };
     }
   }
 
@@ -229,31 +229,33 @@ class Pair {
     const list = this.#list(name);
     const backlog = this.store.getOrCreate(name);
     const at = list.length === 0 ? 0 : which % list.length;
-    const one = list[at];
-    expect(backlog.remove(this.#next + 1), 'a future ID').to.equal(false);
-    if (one === undefined) return;
-    same(backlog.findBody(one.id), one.body);
-    expect(backlog.remove(one.id)).to.equal(true);
-    expect(backlog.remove(one.id), 'twice').to.equal(false);
-    expect(backlog.findBody(one.id)).to.equal(undefined);
+    const item = list[at];
+    expect(backlog.remove(this.#nextId + 1), 'a future ID').to.equal(false);
+    if (item === undefined) return;
+    expectSameBody(backlog.findBody(item.id), item.body);
+    expect(backlog.remove(item.id)).to.equal(true);
+    expect(backlog.remove(item.id), 'twice').to.equal(false);
+    expect(backlog.findBody(item.id)).to.equal(undefined);
     list.splice(at, 1);
   }
 
-  #write(of: number, to_end: boolean, atCut: Lists): void {
-    let all = this.stateStore.take(this.store, of);
-    while (to_end && !all) all = this.stateStore.take(this.store, Math.max(of, 100));
-    if (!all) return;
-    const there = new Map([...atCut].map(([name, list]) => [name, new Set(list.map(({ id }) => id))]));
-    for (const [name, id] of this.stateStore.messagesTold())
-      expect(there.get(name)?.has(id), `written message ${id} existed when the checkpoint started`).to.equal(true);
+  #write(bytes_max: number, to_end: boolean, atCheckpoint: ModelQueues): void {
+    let isComplete = this.stateStore.writeSlice(this.store, bytes_max);
+    while (to_end && !isComplete) isComplete = this.stateStore.writeSlice(this.store, Math.max(bytes_max, 100));
+    if (!isComplete) return;
+    const idsAtCheckpoint = new Map([...atCheckpoint].map(([name, list]) => [name, new Set(list.map(({ id }) => id))]));
+    for (const [name, id] of this.stateStore.messagesWritten())
+      expect(idsAtCheckpoint.get(name)?.has(id), `written message ${id} existed when the checkpoint started`).to.equal(
+        true,
+      );
     this.stateStore.flush(this.store);
-    expect(shownRows(this.stateStore.restored())).to.deep.equal(shownRows(storeOf(atCut)));
-    this.flushed = atCut;
-    this.atCut = undefined;
+    expect(comparableRows(this.stateStore.loadStore())).to.deep.equal(comparableRows(storeOf(atCheckpoint)));
+    this.flushed = atCheckpoint;
+    this.atCheckpoint = undefined;
   }
 
-  #list(name: string): Kept[] {
-    return this.lists.get(name) as Kept[];
+  #list(name: string): ModelMessage[] {
+    return this.lists.get(name) as ModelMessage[];
   }
 }
 
@@ -261,17 +263,18 @@ describe('message store under random operations', () => {
   it("matches a list model, and writes each checkpoint's state to the state store", () => {
     fc.assert(
       fc.property(steps, (list) => {
-        const pair = new Pair();
+        const pair = new StoreAndModel();
         for (const step of list) {
-          pair.take(step);
+          pair.applyStep(step);
           pair.check();
         }
-        expect(shownRows(pair.store), "the rows do not depend on the store's history").to.deep.equal(
-          shownRows(storeOf(pair.lists)),
+        expect(comparableRows(pair.store), "the rows do not depend on the store's history").to.deep.equal(
+          comparableRows(storeOf(pair.lists)),
         );
-        for (const name of QUEUES) pair.giveBack(name);
-        for (const name of QUEUES) pair.take({ do: 'shift', queue: name, count: pair.store.getOrCreate(name).size });
-        while (pair.atCut !== undefined) pair.take({ do: 'write', bytes: 1000, to_end: true });
+        for (const name of QUEUES) pair.requeue(name);
+        for (const name of QUEUES)
+          pair.applyStep({ do: 'shift', queue: name, count: pair.store.getOrCreate(name).size });
+        while (pair.atCheckpoint !== undefined) pair.applyStep({ do: 'write', bytes: 1000, to_end: true });
         pair.stateStore.checkpoint(pair.store);
         pair.store.evictBodies(0);
         expect(pair.stateStore.rows.size, 'an empty store leaves no rows').to.equal(0);
@@ -283,28 +286,28 @@ describe('message store under random operations', () => {
 });
 
 /** A store in which these messages are all that ever happened. */
-function storeOf(lists: Lists): MessageStore {
+function storeOf(lists: ModelQueues): MessageStore {
   const store = new MessageStore();
   for (const [name, list] of lists)
-    for (const { id, body, times, lent } of list) {
+    for (const { id, body, deliveries, isReserved } of list) {
       const backlog = store.getOrCreate(name);
       backlog.append(id, body);
-      for (let i = 0; i < times; i++) {
+      for (let i = 0; i < deliveries; i++) {
         lend(backlog, id);
-        if (i < times - 1 || !lent) giveBack(backlog, id);
+        if (i < deliveries - 1 || !isReserved) giveBack(backlog, id);
       }
     }
   return store;
 }
 
-function emptyLists(): Lists {
+function emptyLists(): ModelQueues {
   return new Map(QUEUES.map((name) => [name, []]));
 }
 
-function copyOf(lists: Lists): Lists {
+function copyOf(lists: ModelQueues): ModelQueues {
   return new Map([...lists].map(([name, list]) => [name, [...list]]));
 }
 
-function same(body: Buffer | undefined, expected: Buffer | undefined): void {
+function expectSameBody(body: Buffer | undefined, expected: Buffer | undefined): void {
   expect(body !== undefined && expected !== undefined && body.equals(expected), 'the body').to.equal(true);
 }

@@ -1,10 +1,10 @@
 /** Words for tests of the store of messages: many messages, each with a body that tells which it is. */
 import { MessageStore } from '../../node/services/messages/messages.js';
-import { StoredMessages } from './message-store-rows.js';
+import { FakeMessageStateStore } from './message-store-rows.js';
 
 /** A store over a state store, with words to fill and to empty its queues. */
-export function stored() {
-  const stateStore = new StoredMessages();
+export function createMessageStore() {
+  const stateStore = new FakeMessageStateStore();
   const open = () => new MessageStore(stateStore.read);
   return { stateStore, open, store: open() };
 }

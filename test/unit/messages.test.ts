@@ -9,7 +9,7 @@ import { MESSAGES, type Message, type MessageName, messageFromArray, messageToAr
 import { OPERATIONS } from '../../protocol/operations.js';
 import { mergeDeclarations, SERVICES } from '../../protocol/services/services.js';
 import { decodeMessage, encodeMessage } from '../../protocol/wire.js';
-import { anyMessage, someMessage, someValue } from './values.js';
+import { anyMessage, arbitraryMessage, arbitraryValue } from './values.js';
 
 const KINDS = Object.keys(MESSAGES) as MessageName[];
 
@@ -17,7 +17,7 @@ describe('protocol message schema', () => {
   for (const kind of KINDS)
     it(`round-trips a ${kind} message`, () => {
       fc.assert(
-        fc.property(someMessage(kind), (message) => {
+        fc.property(arbitraryMessage(kind), (message) => {
           expect(decodeMessage(Buffer.from(encodeMessage(message)))).to.deep.equal(message);
         }),
         { numRuns: 30 },
@@ -25,8 +25,8 @@ describe('protocol message schema', () => {
     });
 
   it('assigns a unique number to every message and every operation', () => {
-    for (const catalogue of [MESSAGES, OPERATIONS]) {
-      const numbers = Object.values(catalogue).map((type) => type.number);
+    for (const schema of [MESSAGES, OPERATIONS]) {
+      const numbers = Object.values(schema).map((type) => type.number);
       expect(new Set(numbers).size).to.equal(numbers.length);
     }
   });
@@ -72,16 +72,16 @@ describe('protocol message schema', () => {
 
   it('fits the largest `recalls` message, with the longest keys, into one frame', () => {
     const key = '湖'.repeat(LIMITS.name_length_max);
-    const all = <T>(one: T): T[] => Array.from({ length: LIMITS.recalls_max }, () => one);
+    const repeatToLimit = <T>(item: T): T[] => Array.from({ length: LIMITS.recalls_max }, () => item);
     const [session, grant] = [Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER];
-    const told = { recalls: all([key, grant, 1] as const), orphans: all([session, key] as const) };
-    const message = { kind: 'recalls', group: 's63', session, ...told } as const;
+    const lists = { recalls: repeatToLimit([key, grant, 1] as const), orphans: repeatToLimit([session, key] as const) };
+    const message = { kind: 'recalls', group: 's63', session, ...lists } as const;
     expect(encodeMessage(message).length).to.be.below(LIMITS.frame_bytes_max);
   });
 
   it('returns a message or throws FieldError for arbitrary field values', () => {
     fc.assert(
-      fc.property(fc.array(someValue), fc.constantFrom(...KINDS), (values, kind) => {
+      fc.property(fc.array(arbitraryValue), fc.constantFrom(...KINDS), (values, kind) => {
         try {
           const message = messageFromArray([MESSAGES[kind].number, ...values]);
           expect(message.kind).to.equal(kind);

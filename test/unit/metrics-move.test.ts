@@ -18,35 +18,35 @@ import {
 } from '../simulation/words.js';
 import { alterLastByte } from '../stored-rows.js';
 import { LOGIN_METRICS, PROCESS_METRICS } from './process-metrics.js';
-import { WatchedCluster } from './watched-cluster.js';
+import { MetricsWatchingCluster } from './watched-cluster.js';
 
 const SEED = 1;
 
 /** Rows under which a metric is told besides its own name. */
-const ENDINGS: Partial<Record<string, string>> = { histogram: '_count', summary: '_count' };
+const SERIES_SUFFIXES: Partial<Record<string, string>> = { histogram: '_count', summary: '_count' };
 
 /** A log that is soon given back, in small segments. */
-const SMALL: SimulationOptions = {
+const SMALL_LOG: SimulationOptions = {
   segment_bytes: 64 << 10,
   budgets: { memory_budget: 1 << 20, log_budget: 256 << 10 },
 };
 
-interface Deed {
+interface MetricScenario {
   readonly options?: SimulationOptions;
   /** What happens. The cluster is up, n1 leading both groups, unless the deed is its start. */
-  readonly happens: (cluster: WatchedCluster) => Promise<unknown>;
-  readonly grows: readonly MetricName[];
+  readonly run: (cluster: MetricsWatchingCluster) => Promise<unknown>;
+  readonly increases: readonly MetricName[];
 }
 
-const DEEDS: Record<string, Deed> = {
+const SCENARIOS: Record<string, MetricScenario> = {
   'three nodes are bootstrapped': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       cluster.start(...cluster.ids);
       await waitForLeader(cluster, 'c');
       await waitForLeader(cluster, 's0');
       await cluster.advance(500);
     },
-    grows: [
+    increases: [
       'up',
       'uptime_seconds',
       'turn_seconds',
@@ -85,7 +85,7 @@ const DEEDS: Record<string, Deed> = {
     ],
   },
   'a client enqueues, dequeues and queries the size': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       const queue = client.queue();
       await cluster.result(Promise.all([queue.enqueue('x'), queue.enqueue('y'), queue.dequeue(), queue.size()]));
@@ -94,7 +94,7 @@ const DEEDS: Record<string, Deed> = {
       const waiting = [queue.dequeue(), queue.dequeue({ wait_ms: 100 })];
       await cluster.result(Promise.all(waiting));
     },
-    grows: [
+    increases: [
       'slowest_seconds',
       'commands_total',
       'command_seconds',
@@ -123,7 +123,7 @@ const DEEDS: Record<string, Deed> = {
     ],
   },
   'workers complete, fail, time out and reject jobs, and one worker dies': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       const produce = (dedup: string, expire_ms = 0) =>
         cluster.result(client.command('queue.produce', [[[encode(1), 0, 4, dedup, expire_ms]], 0]));
@@ -148,7 +148,7 @@ const DEEDS: Record<string, Deed> = {
       await produce('', 50);
       await cluster.advance(200);
     },
-    grows: [
+    increases: [
       'queue_dedup_ids',
       'queue_states',
       'queue_oldest_seconds',
@@ -170,50 +170,50 @@ const DEEDS: Record<string, Deed> = {
     ],
   },
   'there are more queues than the limit for per-queue metrics': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(Promise.all(Array.from({ length: 101 }, (_, i) => client.queue(`q${i}`).enqueue('x'))));
     },
-    grows: ['queues_omitted'],
+    increases: ['queues_omitted'],
   },
   'a client cannot reach the leader': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const [leader = ''] = cluster.leaders('s0');
       cluster.network.block('far', leader);
       const client = await cluster.result(cluster.client('far'));
       await cluster.result(client.queue().enqueue('x', { timeout_ms: 20_000 }));
     },
-    grows: ['client_connections_led'],
+    increases: ['client_connections_led'],
   },
   'a command has a stale fencing token': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.queue().enqueue('x', { fence: 'deploy:9' }));
-      const late = client.queue().enqueue('y', { fence: 'deploy:5' });
-      await cluster.result(late.catch(() => {}));
+      const stale = client.queue().enqueue('y', { fence: 'deploy:5' });
+      await cluster.result(stale.catch(() => {}));
     },
-    grows: ['fence_marks', 'fenced_total'],
+    increases: ['fence_marks', 'fenced_total'],
   },
   'clients contend for locks, with timeouts, a deadlock, a revocation and a crash': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const a = await cluster.result(cluster.client('a'));
       const b = await cluster.result(cluster.client('b', { ttl_ms: 1000 }));
-      const [mine, yours] = [a.lockContext(), b.lockContext()];
-      const none = () => {};
-      await cluster.result(Promise.all([mine.acquire('p'), yours.acquire(['q', 'r'])]));
-      await cluster.result(mine.acquire('r', { wait_ms: 0 }).catch(none));
-      await cluster.result(mine.acquire('r', { wait_ms: 100 }).catch(none));
-      await cluster.result(Promise.all([mine.acquire('q').catch(none), yours.acquire('p').catch(none)]));
+      const [contextA, contextB] = [a.lockContext(), b.lockContext()];
+      const ignore = () => {};
+      await cluster.result(Promise.all([contextA.acquire('p'), contextB.acquire(['q', 'r'])]));
+      await cluster.result(contextA.acquire('r', { wait_ms: 0 }).catch(ignore));
+      await cluster.result(contextA.acquire('r', { wait_ms: 100 }).catch(ignore));
+      await cluster.result(Promise.all([contextA.acquire('q').catch(ignore), contextB.acquire('p').catch(ignore)]));
       await cluster.result(a.lock('short').acquire({ hold_ms: 50 }));
       await cluster.advance(200);
       await cluster.result(b.command('lock.revoke', ['p', 0]));
       await cluster.result(a.command('sem.set', ['pool', 1]));
       await cluster.result(a.semaphore('pool').acquire());
-      await cluster.result(a.semaphore('pool').acquire(1, { wait_ms: 100 }).catch(none));
+      await cluster.result(a.semaphore('pool').acquire(1, { wait_ms: 100 }).catch(ignore));
       cluster.killClient('b');
       await cluster.advance(3000);
     },
-    grows: [
+    increases: [
       'locks',
       'lock_holds',
       'lock_held',
@@ -235,7 +235,7 @@ const DEEDS: Record<string, Deed> = {
     ],
   },
   'caches read, write, recall and evict cache lines, and an owner dies with its backup replica': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
       const cache = client.cache<string>();
@@ -250,15 +250,15 @@ const DEEDS: Record<string, Deed> = {
       await cluster.advance(3000);
       for (const value of ['third', 'fourth']) await set(value, 'n2');
       const [[, , , backup] = []] = cluster.node('n2').cache.host.controller.list('city');
-      const gone = cluster.ids.filter((id) => id === 'n2' || cluster.node(id).cache.host.session.id === backup);
-      for (const id of gone) cluster.kill(id);
+      const killed = cluster.ids.filter((id) => id === 'n2' || cluster.node(id).cache.host.session.id === backup);
+      for (const id of killed) cluster.kill(id);
       // One after the other: the line is an orphan until its backup is known to be gone as well.
       cluster.start('n2');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
-      cluster.start(...gone.filter((id) => id !== 'n2'));
-      await get(cluster.ids.find((id) => !gone.includes(id)) ?? '');
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
+      cluster.start(...killed.filter((id) => id !== 'n2'));
+      await get(cluster.ids.find((id) => !killed.includes(id)) ?? '');
     },
-    grows: [
+    increases: [
       'cache_hits_total',
       'cache_misses_total',
       'cache_writes_total',
@@ -278,13 +278,13 @@ const DEEDS: Record<string, Deed> = {
   },
   'a file is written while a node is down, a chunk is corrupted, and an unreferenced chunk is collected': {
     options: { files: { keep_ms: 1000 } },
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await FileClient.connect(cluster);
       const data = Buffer.from('bytes');
       cluster.kill('n3');
       await client.put('x', data, 'n1');
       cluster.start('n3');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}file_chunks_fetched_total`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}file_chunks_fetched_total`), STEP_TIMEOUT_MS);
       const { file, offset } = cluster.node('n1').files.store.locate(hashToString(sha256(data))) ?? {
         file: '',
         offset: 0,
@@ -292,9 +292,9 @@ const DEEDS: Record<string, Deed> = {
       cluster.disk('n1').flip(`/n1/files/${file}`, 8 * offset);
       await client.admin('n1', 'verify', {});
       await client.stage(Buffer.from('of no file'), 'n1');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}file_chunks_removed_total`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}file_chunks_removed_total`), STEP_TIMEOUT_MS);
     },
-    grows: [
+    increases: [
       'files',
       'file_chunks',
       'file_chunk_bytes',
@@ -306,29 +306,29 @@ const DEEDS: Record<string, Deed> = {
     ],
   },
   "a session's first command reaches a shard leader that does not know the session yet": {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       await makeLeader(cluster, 'n2', 's0');
       const client = await cluster.result(cluster.client('a'));
       cluster.network.block('n1', 'n2');
       const enqueued = client.queue().enqueue('x');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}commands_parked`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}commands_parked`), STEP_TIMEOUT_MS);
       cluster.network.heal();
       await cluster.result(enqueued);
     },
-    grows: ['commands_parked', 'commands_parked_bytes'],
+    increases: ['commands_parked', 'commands_parked_bytes'],
   },
   'a client stops sending keepalives': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a', { ttl_ms: 1000 }));
       await cluster.result(client.queue().enqueue('x'));
       await cluster.advance(2000);
       cluster.killClient('a');
       await cluster.advance(2000);
     },
-    grows: ['keepalives_total', 'sessions_expired_total'],
+    increases: ['keepalives_total', 'sessions_expired_total'],
   },
   'the leader is partitioned and loses its links': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const old = 'n1';
       cluster.isolate(old);
       await waitForLeader(cluster, 's0', old);
@@ -336,10 +336,10 @@ const DEEDS: Record<string, Deed> = {
       cluster.kill('n2');
       await cluster.advance(100);
     },
-    grows: ['leaderships_lost_total', 'member_links_lost_total'],
+    increases: ['leaderships_lost_total', 'member_links_lost_total'],
   },
   'a command arrives during a leadership transfer': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       const load = new EnqueueLoad(cluster, client, { depth: 32, pause_ms: 0 });
       await load.waitForAcks(20);
@@ -349,42 +349,42 @@ const DEEDS: Record<string, Deed> = {
       }
       await load.stop();
     },
-    grows: ['proposals_refused_total'],
+    increases: ['proposals_refused_total'],
   },
   'a client sends a request for an unknown Raft group': {
-    happens: async (cluster) => {
-      const stranger = await new RawClient(cluster, 'n1').waitUntilConnected();
+    run: async (cluster) => {
+      const connection = await new RawClient(cluster, 'n1').waitUntilConnected();
       const { number } = OPERATIONS['queue.size'];
       const body = Buffer.from([0x90]);
       const read = { kind: 'read', correlation: 1, deadline_ms: 1000, group: 's9', name: '', fence: '' } as const;
-      await stranger.request({ ...read, operation: number, body });
+      await connection.request({ ...read, operation: number, body });
     },
-    grows: ['requests_refused_total'],
+    increases: ['requests_refused_total'],
   },
   'a node joins': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       cluster.join('n4');
       await cluster.until(() => cluster.map?.member('n4') !== undefined, STEP_TIMEOUT_MS);
     },
-    grows: ['members', 'member_names'],
+    increases: ['members', 'member_names'],
   },
   'an entry of a newer version is committed': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const leader = cluster.replica('n1', 's0');
       leader?.propose(toProposal(Buffer.from([255, 1])), null);
       await cluster.until(() => cluster.convergedIndex('s0') === leader?.raft.log.last, STEP_TIMEOUT_MS);
     },
-    grows: ['entries_ignored_total'],
+    increases: ['entries_ignored_total'],
   },
   'a member needs a snapshot because the log was compacted while it was down': {
-    options: SMALL,
-    happens: async (cluster) => {
+    options: SMALL_LOG,
+    run: async (cluster) => {
       cluster.kill('n3');
-      await fillUp(cluster);
+      await overflowLog(cluster);
       cluster.start('n3');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}snapshots_sent_total`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_sent_total`), STEP_TIMEOUT_MS);
     },
-    grows: [
+    increases: [
       'checkpoint_seconds',
       'checkpoint_bytes',
       'checkpoint_index',
@@ -403,10 +403,10 @@ const DEEDS: Record<string, Deed> = {
     ],
   },
   'leadership changes during a snapshot transfer': {
-    options: SMALL,
-    happens: async (cluster) => {
+    options: SMALL_LOG,
+    run: async (cluster) => {
       cluster.kill('n3');
-      await fillUp(cluster);
+      await overflowLog(cluster);
       let sentGroup = '';
       cluster.onSnapshot((from, to, group) => {
         sentGroup = group;
@@ -416,22 +416,22 @@ const DEEDS: Record<string, Deed> = {
       cluster.start('n3');
       await cluster.until(() => sentGroup !== '', STEP_TIMEOUT_MS);
       await makeLeader(cluster, 'n2', sentGroup);
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}snapshots_declined_total`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_declined_total`), STEP_TIMEOUT_MS);
     },
-    grows: ['snapshots_unsent_total', 'snapshots_declined_total'],
+    increases: ['snapshots_unsent_total', 'snapshots_declined_total'],
   },
   'a checkpoint is due and the disk is full': {
     // The log has room: it is not the first to notice.
-    options: { ...SMALL, segment_bytes: 1 << 20 },
-    happens: async (cluster) => {
+    options: { ...SMALL_LOG, segment_bytes: 1 << 20 },
+    run: async (cluster) => {
       cluster.disk('n3').faults.setFreeSpace(0);
-      await fillUp(cluster);
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
+      await overflowLog(cluster);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
     },
-    grows: ['base_full', 'client_request_bytes', 'request_bytes'],
+    increases: ['base_full', 'client_request_bytes', 'request_bytes'],
   },
   'a node has lost its log': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       cluster.kill('n3');
       cluster.machine('n3').recordCorruption();
       cluster.machine('n3').erase('/n3/log');
@@ -441,30 +441,30 @@ const DEEDS: Record<string, Deed> = {
         STEP_TIMEOUT_MS,
       );
     },
-    grows: ['repairing', 'damage_found_total'],
+    increases: ['repairing', 'damage_found_total'],
   },
   'an operation throws on one replica': {
     options: { injectsBugs: true },
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       faults.throwIn('queue.produce', 'n3');
       await cluster.result(faults.client.queue().produce('x'));
       await faults.waitUntilStopped('s0', 'n3');
     },
-    grows: ['replica_stopped'],
+    increases: ['replica_stopped'],
   },
   'a read throws': {
     options: { injectsBugs: true },
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       faults.throwIn('queue.size', ...cluster.ids);
       await expectFailure(cluster, faults.client.queue().size());
     },
-    grows: ['internal_errors_total'],
+    increases: ['internal_errors_total'],
   },
   'a row of one replica is altered': {
     options: { injectsBugs: true },
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       await cluster.result(faults.client.queue().enqueue(20));
       await faults.compare('s0');
@@ -473,34 +473,34 @@ const DEEDS: Record<string, Deed> = {
       await faults.waitUntilStopped('s0', 'n3');
       await faults.waitUntilStopped('s0');
     },
-    grows: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
+    increases: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
   },
   'a client records a complete backup': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.command('backup.done', [Math.floor(cluster.wallTime)]));
     },
-    grows: ['last_backup_time_seconds'],
+    increases: ['last_backup_time_seconds'],
   },
   'a user is created': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.command('user.set', ['ann', [['operate', '', '']], 0, null, 0]));
     },
-    grows: ['users'],
+    increases: ['users'],
   },
   'a node restarts and replays its log': {
-    happens: async (cluster) => {
+    run: async (cluster) => {
       cluster.kill('n3');
       cluster.start('n3');
       await cluster.until(() => (cluster.replica('n3', 's0')?.applied ?? 0) > 0, STEP_TIMEOUT_MS);
     },
-    grows: ['disk_runs_read_total'],
+    increases: ['disk_runs_read_total'],
   },
 };
 
 /** Enqueues more than the log keeps. */
-async function fillUp(cluster: WatchedCluster): Promise<void> {
+async function overflowLog(cluster: MetricsWatchingCluster): Promise<void> {
   const client = await cluster.result(cluster.client('a'));
   const body = 'x'.repeat(8000);
   for (let i = 0; i < 10; i++)
@@ -509,47 +509,51 @@ async function fillUp(cluster: WatchedCluster): Promise<void> {
 
 describe('node metrics', () => {
   it('covers every metric in a scenario here, in the process metric tests or in the login tests', () => {
-    const tested = [...Object.values(DEEDS).flatMap(({ grows }) => grows), ...PROCESS_METRICS, ...LOGIN_METRICS];
+    const tested = [
+      ...Object.values(SCENARIOS).flatMap(({ increases }) => increases),
+      ...PROCESS_METRICS,
+      ...LOGIN_METRICS,
+    ];
     expect([...tested].sort()).to.deep.equal(Object.keys(METRICS).sort());
   });
 
-  Object.entries(DEEDS).forEach(([deed, { happens, grows, options }], nth) => {
-    describe(`metrics that increase when ${deed}`, () => {
+  Object.entries(SCENARIOS).forEach(([scenario, { run, increases, options }], position) => {
+    describe(`metrics that increase when ${scenario}`, () => {
       let grown: ReadonlySet<string>;
 
       before(async () => {
-        const cluster = new WatchedCluster(SEED, { disk_ms: nth > 0 ? 0.2 : 40, ...options });
-        if (nth > 0) {
+        const cluster = new MetricsWatchingCluster(SEED, { disk_ms: position > 0 ? 0.2 : 40, ...options });
+        if (position > 0) {
           cluster.start(...cluster.ids);
           await makeLeader(cluster, 'n1', 'c', 's0');
         }
-        cluster.begin(grows);
-        await happens(cluster);
-        grown = cluster.grown;
+        cluster.watchMetrics(increases);
+        await run(cluster);
+        grown = cluster.increased;
       });
 
-      for (const name of grows)
+      for (const name of increases)
         it(name, () => {
-          expect([...grown]).to.include(`${METRIC_PREFIX}${name}${ENDINGS[METRICS[name].kind] ?? ''}`);
+          expect([...grown]).to.include(`${METRIC_PREFIX}${name}${SERIES_SUFFIXES[METRICS[name].kind] ?? ''}`);
         });
     });
   });
 
   it('adds series for a member that joins, and removes them when it leaves', async () => {
-    const cluster = new WatchedCluster(SEED);
+    const cluster = new MetricsWatchingCluster(SEED);
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
-    const told = () =>
+    const memberUpRows = () =>
       cluster
         .node('n1')
         .metrics.rows('concord_member_up')
         .map(([, { peer }, up]) => `${peer} ${up}`);
-    expect(told()).to.have.members(['n2 1', 'n3 1']);
+    expect(memberUpRows()).to.have.members(['n2 1', 'n3 1']);
     cluster.join('n4');
-    await cluster.until(() => told().includes('n4 1'), STEP_TIMEOUT_MS);
+    await cluster.until(() => memberUpRows().includes('n4 1'), STEP_TIMEOUT_MS);
     const client = await cluster.result(cluster.client('a'));
     await cluster.result(client.command('member.leave', ['n4']));
-    await cluster.until(() => told().length === 2, STEP_TIMEOUT_MS);
-    expect(told()).to.have.members(['n2 1', 'n3 1']);
+    await cluster.until(() => memberUpRows().length === 2, STEP_TIMEOUT_MS);
+    expect(memberUpRows()).to.have.members(['n2 1', 'n3 1']);
   });
 });

@@ -14,30 +14,32 @@ const ATTEMPTS_MAX = 100;
 
 describe('process metrics', () => {
   let metrics: MetricsRegistry;
-  let waste: unknown[];
+  let retained: unknown[];
 
   beforeEach(() => {
     metrics = new MetricsRegistry();
     addProcessMetrics(metrics, createProcessProbe());
-    waste = [];
+    retained = [];
   });
 
   /** The value of the row that has this name and label value. */
-  function value(name: ProcessMetric, label = '', ending = ''): number {
+  function value(name: ProcessMetric, label = '', suffix = ''): number {
     const row = metrics
       .rows()
-      .find(([full, labels]) => full === METRIC_PREFIX + name + ending && Object.values(labels).join() === label);
+      .find(
+        ([fullName, labels]) => fullName === METRIC_PREFIX + name + suffix && Object.values(labels).join() === label,
+      );
     return row?.[2] ?? 0;
   }
 
   /** Makes things until the metric has grown. What the collector takes away meanwhile may be of earlier tests, and more. */
-  function growsBy(name: ProcessMetric, make: () => unknown, label = ''): void {
-    let least = value(name, label);
+  function expectIncrease(name: ProcessMetric, make: () => unknown, label = ''): void {
+    let previous = value(name, label);
     for (let i = 0; i < ATTEMPTS_MAX; i++) {
-      waste.push(make());
-      const is = value(name, label);
-      if (is > least) return;
-      least = is;
+      retained.push(make());
+      const current = value(name, label);
+      if (current > previous) return;
+      previous = current;
     }
     expect.fail(`${name} has not grown`);
   }
@@ -53,28 +55,28 @@ describe('process metrics', () => {
   });
 
   it('increases cpu_seconds_total with CPU work', () => {
-    growsBy('cpu_seconds_total', () => Array.from({ length: 100_000 }, Math.random).sort(), 'user');
+    expectIncrease('cpu_seconds_total', () => Array.from({ length: 100_000 }, Math.random).sort(), 'user');
     expect(value('cpu_seconds_total', 'system')).to.be.above(0);
   });
 
   it('increases resident_memory_bytes and external_memory_bytes when buffers are allocated', () => {
-    growsBy('external_memory_bytes', () => Buffer.alloc(1 << 20, 1));
-    growsBy('resident_memory_bytes', () => Buffer.alloc(4 << 20, 1));
+    expectIncrease('external_memory_bytes', () => Buffer.alloc(1 << 20, 1));
+    expectIncrease('resident_memory_bytes', () => Buffer.alloc(4 << 20, 1));
   });
 
   it('increases heap_used_bytes and heap_total_bytes when objects are allocated', () => {
-    growsBy('heap_used_bytes', () => Array.from({ length: 10_000 }, (_, i) => ({ i })));
-    growsBy('heap_total_bytes', () => Array.from({ length: 100_000 }, (_, i) => ({ i })));
+    expectIncrease('heap_used_bytes', () => Array.from({ length: 10_000 }, (_, i) => ({ i })));
+    expectIncrease('heap_total_bytes', () => Array.from({ length: 100_000 }, (_, i) => ({ i })));
   });
 
   it('reports in event_loop_delay_seconds how long the event loop was blocked beyond the sampling interval', async () => {
-    const looks = () => value('event_loop_delay_seconds', '', '_count');
-    while (looks() < 2) await sleep(5);
+    const sampleCount = () => value('event_loop_delay_seconds', '', '_count');
+    while (sampleCount() < 2) await sleep(5);
     const before = value('event_loop_delay_seconds', '', '_sum');
     // Longer than the interval: some look has to wait.
     for (const until = performance.now() + 500; performance.now() < until; );
-    const seen = looks();
-    while (looks() < seen + 2) await sleep(5);
+    const seen = sampleCount();
+    while (sampleCount() < seen + 2) await sleep(5);
     expect(value('event_loop_delay_seconds', '1')).to.be.above(0.1);
     expect(value('event_loop_delay_seconds', '', '_sum')).to.be.above(before);
     expect(value('event_loop_delay_seconds', '0.5')).to.be.at.most(value('event_loop_delay_seconds', '0.99'));

@@ -10,7 +10,7 @@ import { displayWidth } from '../../tui/terminal/cells.js';
 import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
-import { type Asked, contextOf, FakeCluster, FakeKeeper } from './terminal-fakes.js';
+import { createContext, FakeCluster, FakeSupervisor, type RecordedRequest } from './terminal-fakes.js';
 
 const row = (name: string, labels: Record<string, string>, value: number): MetricRow => [
   METRIC_PREFIX + name,
@@ -19,14 +19,14 @@ const row = (name: string, labels: Record<string, string>, value: number): Metri
 ];
 
 /** What n1, who leads, and its followers tell. */
-const LEADER = [
+const LEADER_ROWS = [
   row('commands_total', { operation: 'queue.enqueue', outcome: 'done' }, 1_234_567),
   row('commands_parked', {}, 3),
   row('commands_parked_limit', {}, 16_384),
   row('disk_sync_seconds', { quantile: '0.99' }, 0.003_25),
   row('disk_sync_seconds_count', {}, 20_000),
 ];
-const FOLLOWER = [
+const FOLLOWER_ROWS = [
   row('up', {}, 1),
   row('commands_parked', {}, 0),
   row('commands_parked_limit', {}, 16_384),
@@ -36,23 +36,23 @@ const FOLLOWER = [
 ];
 
 /** A cluster in which `down` nodes do not answer. */
-function clusterBut(...down: string[]): FakeCluster {
+function clusterWithout(...down: string[]): FakeCluster {
   return new FakeCluster({
-    metrics: ({ options }: Asked) => {
+    metrics: ({ options }: RecordedRequest) => {
       const id = options?.node ?? '';
       if (down.includes(id)) return new ConcordError('UNREACHABLE');
-      return id === 'n1' ? LEADER : FOLLOWER;
+      return id === 'n1' ? LEADER_ROWS : FOLLOWER_ROWS;
     },
   });
 }
 
-const run = (cluster: FakeCluster, line: string, keeper: FakeKeeper | null = null): Promise<Reply> =>
-  executeLine(line, contextOf(cluster, keeper), new AbortController().signal);
+const run = (cluster: FakeCluster, line: string, supervisor: FakeSupervisor | null = null): Promise<Reply> =>
+  executeLine(line, createContext(cluster, supervisor), new AbortController().signal);
 
 describe('`metrics` command', () => {
   it('fetches all pages from a node whose metrics exceed one response', async () => {
     const cluster = new FakeCluster({
-      metrics: ({ argument }: Asked) => {
+      metrics: ({ argument }: RecordedRequest) => {
         const { from } = argument as { from: number };
         return { rows: [row('term', { group: `s${from}` }, from)], next: from === 2 ? null : from + 1 };
       },
@@ -69,12 +69,12 @@ describe('`metrics` command', () => {
   });
 
   it('queries every node with the pattern, and returns one row per value', async () => {
-    const cluster = clusterBut();
+    const cluster = clusterWithout();
     const { result } = await run(cluster, 'metrics disk_*');
-    expect(cluster.asked.map(({ argument, options }) => [options?.node, argument])).to.deep.equal(
+    expect(cluster.requests.map(({ argument, options }) => [options?.node, argument])).to.deep.equal(
       ['n1', 'n2', 'n3'].map((id) => [id, { pattern: 'disk_*', from: 0 }]),
     );
-    expect(result).to.have.length(LEADER.length + 2 * FOLLOWER.length);
+    expect(result).to.have.length(LEADER_ROWS.length + 2 * FOLLOWER_ROWS.length);
     expect((result as unknown[])[0]).to.deep.equal({
       node: 'n1',
       name: 'concord_commands_total',
@@ -84,37 +84,37 @@ describe('`metrics` command', () => {
   });
 
   it('queries only the specified node, and reports which node responded', async () => {
-    const cluster = clusterBut();
+    const cluster = clusterWithout();
     const reply = await run(cluster, 'metrics @n2');
-    expect(cluster.asked.map(({ argument, options }) => [options?.node, argument])).to.deep.equal([
+    expect(cluster.requests.map(({ argument, options }) => [options?.node, argument])).to.deep.equal([
       ['n2', { pattern: '', from: 0 }],
     ]);
     expect(reply.node).to.equal('n2');
-    expect(reply.result).to.have.length(FOLLOWER.length);
+    expect(reply.result).to.have.length(FOLLOWER_ROWS.length);
   });
 
   it('reports `concord_up` 0 for an unreachable node, regardless of the pattern', async () => {
-    const { result } = await run(clusterBut('n3'), 'metrics disk');
+    const { result } = await run(clusterWithout('n3'), 'metrics disk');
     expect((result as { node: string }[]).filter(({ node }) => node === 'n3')).to.deep.equal([
       { node: 'n3', name: 'concord_up', labels: {}, value: 0 },
     ]);
-    const keeper = new FakeKeeper();
-    keeper.become('n2', { state: 'killed', pid: null });
-    const cluster = clusterBut();
-    const killed = await run(cluster, 'metrics', keeper);
-    expect(cluster.asked.map(({ options }) => options?.node)).to.deep.equal(['n1', 'n3']);
+    const supervisor = new FakeSupervisor();
+    supervisor.updateNode('n2', { state: 'killed', pid: null });
+    const cluster = clusterWithout();
+    const killed = await run(cluster, 'metrics', supervisor);
+    expect(cluster.requests.map(({ options }) => options?.node)).to.deep.equal(['n1', 'n3']);
     expect(killed.result).to.deep.include({ node: 'n2', name: 'concord_up', labels: {}, value: 0 });
   });
 
   it('fails if no node responds, or if a node rejects the query', async () => {
-    expect((await run(clusterBut('n1', 'n2', 'n3'), 'metrics')).error?.code).to.equal('UNREACHABLE');
-    expect((await run(clusterBut('n2'), 'metrics @n2')).error?.code).to.equal('UNREACHABLE');
-    const crowded = new FakeCluster({ metrics: new ConcordError('INVALID', '2500 values are more than one answer') });
-    expect((await run(crowded, 'metrics')).error).to.include({ code: 'INVALID' });
+    expect((await run(clusterWithout('n1', 'n2', 'n3'), 'metrics')).error?.code).to.equal('UNREACHABLE');
+    expect((await run(clusterWithout('n2'), 'metrics @n2')).error?.code).to.equal('UNREACHABLE');
+    const rejecting = new FakeCluster({ metrics: new ConcordError('INVALID', '2500 values are more than one answer') });
+    expect((await run(rejecting, 'metrics')).error).to.include({ code: 'INVALID' });
   });
 
   it('outputs exact numbers in JSON', async () => {
-    const json = JSON.parse(renderJson(await run(clusterBut(), 'metrics @n2')));
+    const json = JSON.parse(renderJson(await run(clusterWithout(), 'metrics @n2')));
     expect(json).to.include({ command: 'metrics @n2', ok: true, error: null, node: 'n2' });
     expect(json.result[3]).to.deep.equal({
       node: 'n2',
@@ -125,7 +125,7 @@ describe('`metrics` command', () => {
   });
 
   it('prints a table with one column per node and one for limits, in registry order', async () => {
-    expect(renderText(await run(clusterBut('n3'), 'metrics'), 'metrics').split('\n')).to.deep.equal([
+    expect(renderText(await run(clusterWithout('n3'), 'metrics'), 'metrics').split('\n')).to.deep.equal([
       'metric                                                n1      n2         n3  limit',
       'up                                                    -       1          0   -',
       'commands_total{operation=queue.enqueue,outcome=done}  1.23M   -          -   -',
@@ -147,8 +147,8 @@ describe('`metrics` command', () => {
 
   it('shows names, values and limits within an 80-column screen', async () => {
     const look = createTheme({ ascii: false, colour: false });
-    const rows = replyRows(await run(clusterBut('n3'), 'metrics'), 78, look);
-    const lines = rows.map((one) => rowText(one, look).trimEnd());
+    const rows = replyRows(await run(clusterWithout('n3'), 'metrics'), 78, look);
+    const lines = rows.map((screenRow) => rowText(screenRow, look).trimEnd());
     for (const line of lines) expect(displayWidth(line), line).to.be.at.most(78);
     expect(lines[0]).to.contain('7 rows');
     expect(lines[1]).to.match(/^ +METRIC +N1 +N2 +N3 +LIMIT$/);

@@ -34,9 +34,9 @@ describe('metrics registry', () => {
   });
 
   /** Rows as text: `name{label=value} value`, without the prefix. */
-  const told = (pattern = '') => metrics.rows(pattern).map(text);
-  const text = ([name, labels, value]: MetricRow) => {
-    const pairs = Object.entries(labels).map(([label, is]) => `${label}=${is}`);
+  const formattedRows = (pattern = '') => metrics.rows(pattern).map(formatRow);
+  const formatRow = ([name, labels, value]: MetricRow) => {
+    const pairs = Object.entries(labels).map(([label, labelValue]) => `${label}=${labelValue}`);
     return `${name.slice(METRIC_PREFIX.length)}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${value}`;
   };
 
@@ -44,28 +44,31 @@ describe('metrics registry', () => {
     let reads = 0;
     metrics.add('keepalives_total', {}, () => ++reads);
     expect(reads).to.equal(0);
-    expect(told()).to.deep.equal(['keepalives_total 1']);
+    expect(formattedRows()).to.deep.equal(['keepalives_total 1']);
     expect(metrics.rows()).to.deep.equal([['concord_keepalives_total', {}, 2]]);
   });
 
   it('reports a bounded gauge together with its limit', () => {
     metrics.addWithLimit('reads_waiting', { group: 's0' }, 100, () => 7);
-    expect(told()).to.deep.equal(['reads_waiting{group=s0} 7', 'reads_waiting_limit{group=s0} 100']);
+    expect(formattedRows()).to.deep.equal(['reads_waiting{group=s0} 7', 'reads_waiting_limit{group=s0} 100']);
   });
 
   it("reports a histogram's quantiles, sum and count, and its buckets only on request", () => {
     const times = new DurationHistogram();
     metrics.addHistogram('read_seconds', { group: 'c' }, times);
-    expect(told(), 'empty histogram').to.deep.equal(['read_seconds_sum{group=c} 0', 'read_seconds_count{group=c} 0']);
+    expect(formattedRows(), 'empty histogram').to.deep.equal([
+      'read_seconds_sum{group=c} 0',
+      'read_seconds_count{group=c} 0',
+    ]);
     for (const ms of [1, 1, 1, 50]) times.recordMs(ms);
-    expect(told()).to.deep.equal([
+    expect(formattedRows()).to.deep.equal([
       'read_seconds{group=c,quantile=0.5} 0.001024',
       'read_seconds{group=c,quantile=0.99} 0.05',
       'read_seconds{group=c,quantile=1} 0.05',
       'read_seconds_sum{group=c} 0.053',
       'read_seconds_count{group=c} 4',
     ]);
-    const buckets = told('read_seconds_bucket');
+    const buckets = formattedRows('read_seconds_bucket');
     expect(buckets).to.have.length(17);
     expect(buckets).to.include.members([
       'read_seconds_bucket{group=c,le=0.000256} 0',
@@ -77,12 +80,12 @@ describe('metrics registry', () => {
   it("reports a tally's counts by operation and outcome", () => {
     const tally = new RequestCounts();
     metrics.addTally('commands_total', tally);
-    expect(told()).to.deep.equal([]);
+    expect(formattedRows()).to.deep.equal([]);
     const { number } = OPERATIONS['queue.enqueue'];
     for (const outcome of [REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.unknown])
       tally.increment(number, outcome);
-    for (const strange of [0, 200, 4_000_000_000]) tally.increment(strange, REQUEST_OUTCOMES.refused);
-    expect(told().sort()).to.deep.equal([
+    for (const unknownOperation of [0, 200, 4_000_000_000]) tally.increment(unknownOperation, REQUEST_OUTCOMES.refused);
+    expect(formattedRows().sort()).to.deep.equal([
       'commands_total{operation=other,outcome=refused} 3',
       'commands_total{operation=queue.enqueue,outcome=done} 2',
       'commands_total{operation=queue.enqueue,outcome=unknown} 1',
@@ -92,20 +95,23 @@ describe('metrics registry', () => {
   it('reports series for user-chosen names, up to a maximum number of names', () => {
     const names = ['build', 'a lock'];
     metrics.addNamed('lock_contended_seconds', 'lock', () => names.map((name, i) => [i + 0.5, name]));
-    expect(told()).to.deep.equal(['lock_contended_seconds{lock=build} 0.5', 'lock_contended_seconds{lock=a lock} 1.5']);
+    expect(formattedRows()).to.deep.equal([
+      'lock_contended_seconds{lock=build} 0.5',
+      'lock_contended_seconds{lock=a lock} 1.5',
+    ]);
     for (let i = 0; i < 1000; i++) names.push(`k${i}`);
-    expect(told()).to.have.length(32);
+    expect(formattedRows()).to.have.length(32);
   });
 
   it('reports series for the current members, including members that joined later', () => {
-    const there = ['n2', 'n3'];
-    const members = metrics.perLabel('peer', () => there);
+    const peers = ['n2', 'n3'];
+    const members = metrics.perLabel('peer', () => peers);
     members.add('member_up', (peer) => Number(peer !== 'n3'));
     members.addWithLimit('member_outgoing_bytes', 100, () => 7);
-    expect(told('member_up')).to.deep.equal(['member_up{peer=n2} 1', 'member_up{peer=n3} 0']);
-    there.splice(0, 2, 'n3', 'n4');
-    expect(told('member_up')).to.deep.equal(['member_up{peer=n3} 0', 'member_up{peer=n4} 1']);
-    expect(told('member_outgoing_bytes*')).to.have.members([
+    expect(formattedRows('member_up')).to.deep.equal(['member_up{peer=n2} 1', 'member_up{peer=n3} 0']);
+    peers.splice(0, 2, 'n3', 'n4');
+    expect(formattedRows('member_up')).to.deep.equal(['member_up{peer=n3} 0', 'member_up{peer=n4} 1']);
+    expect(formattedRows('member_outgoing_bytes*')).to.have.members([
       'member_outgoing_bytes{peer=n3} 7',
       'member_outgoing_bytes{peer=n4} 7',
       'member_outgoing_bytes_limit{peer=n3} 100',
@@ -128,7 +134,7 @@ describe('metrics registry', () => {
     const error = failureOf(() => metrics.rows());
     expect(error.code).to.equal('INVALID');
     expect(error.message).to.match(/^4002 metric values .* select fewer with a pattern$/);
-    expect(told('up')).to.deep.equal(['up 1']);
+    expect(formattedRows('up')).to.deep.equal(['up 1']);
   });
 
   it('splits results into pages that each fit one response', () => {
@@ -148,31 +154,31 @@ describe('metrics registry', () => {
 });
 
 describe('metric name pattern', () => {
-  const meant = (pattern: string, name: string) => createNameMatcher(pattern)(METRIC_PREFIX + name);
+  const matches = (pattern: string, name: string) => createNameMatcher(pattern)(METRIC_PREFIX + name);
 
   it('matches a substring if the pattern has no wildcard', () => {
-    expect(meant('', 'up')).to.equal(true);
-    expect(meant('sync', 'disk_sync_seconds_count')).to.equal(true);
-    expect(meant('concord_disk', 'disk_sync_seconds')).to.equal(true);
-    expect(meant('sink', 'disk_sync_seconds')).to.equal(false);
-    expect(meant('.', 'up')).to.equal(false);
+    expect(matches('', 'up')).to.equal(true);
+    expect(matches('sync', 'disk_sync_seconds_count')).to.equal(true);
+    expect(matches('concord_disk', 'disk_sync_seconds')).to.equal(true);
+    expect(matches('sink', 'disk_sync_seconds')).to.equal(false);
+    expect(matches('.', 'up')).to.equal(false);
   });
 
   it('matches the whole name, with or without its prefix, if the pattern has a wildcard', () => {
-    expect(meant('disk_*', 'disk_sync_seconds')).to.equal(true);
-    expect(meant('concord_disk_*_seconds', 'disk_sync_seconds')).to.equal(true);
-    expect(meant('disk_*_seconds', 'disk_sync_seconds_count')).to.equal(false);
-    expect(meant('*sync*', 'disk_sync_seconds')).to.equal(true);
-    expect(meant('u?', 'up')).to.equal(true);
-    expect(meant('u?', 'upp')).to.equal(false);
-    expect(meant('*', '')).to.equal(true);
+    expect(matches('disk_*', 'disk_sync_seconds')).to.equal(true);
+    expect(matches('concord_disk_*_seconds', 'disk_sync_seconds')).to.equal(true);
+    expect(matches('disk_*_seconds', 'disk_sync_seconds_count')).to.equal(false);
+    expect(matches('*sync*', 'disk_sync_seconds')).to.equal(true);
+    expect(matches('u?', 'up')).to.equal(true);
+    expect(matches('u?', 'upp')).to.equal(false);
+    expect(matches('*', '')).to.equal(true);
   });
 
   it('matches the same names as the equivalent regular expression', () => {
-    const letters = fc.string({ unit: fc.constantFrom('a', 'b', '_'), maxLength: 12 });
+    const nameStrings = fc.string({ unit: fc.constantFrom('a', 'b', '_'), maxLength: 12 });
     const patterns = fc.string({ unit: fc.constantFrom('a', 'b', '*', '?'), maxLength: 8 });
     fc.assert(
-      fc.property(letters, patterns, (name, pattern) => {
+      fc.property(nameStrings, patterns, (name, pattern) => {
         fc.pre(/[*?]/.test(pattern));
         const source = pattern.replaceAll('*', '.*').replaceAll('?', '.');
         expect(createNameMatcher(pattern)(name)).to.equal(new RegExp(`^${source}$`).test(name));
@@ -181,19 +187,19 @@ describe('metric name pattern', () => {
   });
 
   it('avoids exponential backtracking for a pattern with many stars', () => {
-    expect(meant('*a'.repeat(127), 'a'.repeat(120))).to.equal(false);
+    expect(matches('*a'.repeat(127), 'a'.repeat(120))).to.equal(false);
   });
 });
 
 describe('leadership counters', () => {
   let counts: ElectionCounts;
-  const counted = () => ({
+  const counters = () => ({
     started: counts.campaigns,
     won: counts.won,
     lost: counts.lost,
     changes: counts.leaderChanges,
   });
-  const see = (term: number, vote: string, leader: string, isRepairing = false) =>
+  const observe = (term: number, vote: string, leader: string, isRepairing = false) =>
     counts.observe({ term, vote, leader, isLeader: leader === 'n1', isRepairing });
 
   beforeEach(() => {
@@ -201,40 +207,40 @@ describe('leadership counters', () => {
   });
 
   it('counts an election that the node started and won, and the later loss of leadership', () => {
-    see(4, 'n1', '');
-    expect(counted()).to.deep.equal({ started: 1, won: 0, lost: 0, changes: 0 });
-    see(4, 'n1', 'n1');
-    expect(counted()).to.deep.equal({ started: 1, won: 1, lost: 0, changes: 1 });
-    see(4, 'n1', '');
-    expect(counted()).to.deep.equal({ started: 1, won: 1, lost: 1, changes: 1 });
+    observe(4, 'n1', '');
+    expect(counters()).to.deep.equal({ started: 1, won: 0, lost: 0, changes: 0 });
+    observe(4, 'n1', 'n1');
+    expect(counters()).to.deep.equal({ started: 1, won: 1, lost: 0, changes: 1 });
+    observe(4, 'n1', '');
+    expect(counters()).to.deep.equal({ started: 1, won: 1, lost: 1, changes: 1 });
   });
 
   it('counts no election for a vote for another node, or for a term from before startup', () => {
-    see(3, 'n1', '');
-    see(4, 'n2', 'n2');
-    see(5, '', 'n3');
-    expect(counted()).to.deep.equal({ started: 0, won: 0, lost: 0, changes: 2 });
+    observe(3, 'n1', '');
+    observe(4, 'n2', 'n2');
+    observe(5, '', 'n3');
+    expect(counters()).to.deep.equal({ started: 0, won: 0, lost: 0, changes: 2 });
   });
 
   it('counts no election if a node under repair enters a term without campaigning', () => {
-    see(4, 'n1', '', true);
-    see(5, 'n2', 'n2');
-    expect(counted()).to.deep.equal({ started: 0, won: 0, lost: 0, changes: 1 });
+    observe(4, 'n1', '', true);
+    observe(5, 'n2', 'n2');
+    expect(counters()).to.deep.equal({ started: 0, won: 0, lost: 0, changes: 1 });
   });
 
   it('counts one election per term, and at most one leader change per term', () => {
-    see(4, 'n1', '');
-    see(5, 'n1', '');
-    see(6, 'n2', 'n2');
-    see(6, 'n2', '');
-    see(6, 'n2', 'n2');
-    see(7, 'n2', 'n2');
-    expect(counted()).to.deep.equal({ started: 2, won: 0, lost: 0, changes: 2 });
+    observe(4, 'n1', '');
+    observe(5, 'n1', '');
+    observe(6, 'n2', 'n2');
+    observe(6, 'n2', '');
+    observe(6, 'n2', 'n2');
+    observe(7, 'n2', 'n2');
+    expect(counters()).to.deep.equal({ started: 2, won: 0, lost: 0, changes: 2 });
   });
 
   it('counts a leadership that is lost and regained within one loop iteration', () => {
-    see(4, 'n1', 'n1');
-    see(6, 'n1', 'n1');
-    expect(counted()).to.deep.equal({ started: 2, won: 2, lost: 1, changes: 2 });
+    observe(4, 'n1', 'n1');
+    observe(6, 'n1', 'n1');
+    expect(counters()).to.deep.equal({ started: 2, won: 2, lost: 1, changes: 2 });
   });
 });

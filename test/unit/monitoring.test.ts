@@ -18,44 +18,45 @@ interface Panel {
 }
 
 /** Labels that come from the one who scrapes. */
-const OF_TARGETS = ['job', 'cluster', 'node', 'instance'];
+const TARGET_LABELS = ['job', 'cluster', 'node', 'instance'];
 
-const text = (path: string) => readFileSync(join(projectRoot(), 'configs', path), 'utf8');
+const readConfig = (path: string) => readFileSync(join(projectRoot(), 'configs', path), 'utf8');
 
 /** What is wrong with the metrics of a query. */
-function mistakes(query: string): string[] {
-  const wrong: string[] = [];
+function findQueryErrors(query: string): string[] {
+  const errors: string[] = [];
   for (const [, name = '', braces = ''] of query.matchAll(/\bconcord_([a-z_]+)(?:\{([^}]*)\})?/g)) {
-    const [metric, ending] = name in METRICS ? [name, ''] : name.split(/_(?=(?:bucket|sum|count|limit)$)/);
-    const found = Object.entries(METRICS).find(([known]) => known === metric)?.[1];
-    const endings = { histogram: ['bucket', 'sum', 'count'], summary: ['', 'sum', 'count'], limited: ['', 'limit'] };
-    const allowed: readonly string[] = endings[found?.kind as keyof typeof endings] ?? [''];
-    if (found === undefined || !allowed.includes(ending ?? '')) wrong.push(`no metric concord_${name}`);
+    const [metric, suffix] = name in METRICS ? [name, ''] : name.split(/_(?=(?:bucket|sum|count|limit)$)/);
+    const definition = Object.entries(METRICS).find(([known]) => known === metric)?.[1];
+    const suffixes = { histogram: ['bucket', 'sum', 'count'], summary: ['', 'sum', 'count'], limited: ['', 'limit'] };
+    const allowed: readonly string[] = suffixes[definition?.kind as keyof typeof suffixes] ?? [''];
+    if (definition === undefined || !allowed.includes(suffix ?? '')) errors.push(`no metric concord_${name}`);
     for (const [, label = ''] of braces.matchAll(/([a-z_]+)\s*[=!]/g))
-      if (![...OF_TARGETS, ...(found?.labels ?? [])].includes(label)) wrong.push(`concord_${name} has no ${label}`);
+      if (![...TARGET_LABELS, ...(definition?.labels ?? [])].includes(label))
+        errors.push(`concord_${name} has no ${label}`);
   }
   // Those that a pattern leaves out.
   for (const [, names = ''] of query.matchAll(/concord_\(([a-z_|]+)\)/g))
-    for (const name of names.split('|')) if (!(name in METRICS)) wrong.push(`no metric concord_${name} to exclude`);
-  return wrong;
+    for (const name of names.split('|')) if (!(name in METRICS)) errors.push(`no metric concord_${name} to exclude`);
+  return errors;
 }
 
 describe('Prometheus alerts and Grafana dashboard', () => {
-  const { groups } = parse(text('prometheus/alerts.yml')) as { groups: { rules: Rule[] }[] };
-  const { panels } = JSON.parse(text('grafana/concord.json')) as { panels: Panel[] };
+  const { groups } = parse(readConfig('prometheus/alerts.yml')) as { groups: { rules: Rule[] }[] };
+  const { panels } = JSON.parse(readConfig('grafana/concord.json')) as { panels: Panel[] };
 
   it('detects unknown metrics and labels in a query', () => {
-    expect(mistakes('sum(concord_read_seconds_bucket{job="x", group="c"})')).to.deep.equal([]);
-    expect(mistakes('concord_leaders + concord_read_seconds')).to.have.length(2);
-    expect(mistakes('concord_leads{queue="a"}')).to.deep.equal(['concord_leads has no queue']);
-    expect(mistakes('{__name__!~"concord_(log_runs|log_walks)"}')).to.deep.equal([
+    expect(findQueryErrors('sum(concord_read_seconds_bucket{job="x", group="c"})')).to.deep.equal([]);
+    expect(findQueryErrors('concord_leaders + concord_read_seconds')).to.have.length(2);
+    expect(findQueryErrors('concord_leads{queue="a"}')).to.deep.equal(['concord_leads has no queue']);
+    expect(findQueryErrors('{__name__!~"concord_(log_runs|log_walks)"}')).to.deep.equal([
       'no metric concord_log_walks to exclude',
     ]);
   });
 
   it('uses valid metrics in every alert, and gives each alert a summary and a description', () => {
     for (const { alert, expr, annotations } of groups.flatMap(({ rules }) => rules)) {
-      expect(mistakes(expr), alert).to.deep.equal([]);
+      expect(findQueryErrors(expr), alert).to.deep.equal([]);
       expect(annotations.summary, alert).to.be.a('string');
       expect(annotations.description, alert).to.match(/\.$/);
     }
@@ -63,8 +64,8 @@ describe('Prometheus alerts and Grafana dashboard', () => {
 
   it('uses valid metrics in every panel, and lists the dashboard sections in the expected order', () => {
     for (const { title, targets = [] } of panels)
-      for (const { expr } of targets) expect(mistakes(expr), title).to.deep.equal([]);
-    const questions = panels.filter(({ targets }) => targets === undefined).map(({ title }) => title);
-    expect(questions).to.deep.equal(['Health', 'Latency', 'Bottlenecks', 'Capacity', 'Queues']);
+      for (const { expr } of targets) expect(findQueryErrors(expr), title).to.deep.equal([]);
+    const sections = panels.filter(({ targets }) => targets === undefined).map(({ title }) => title);
+    expect(sections).to.deep.equal(['Health', 'Latency', 'Bottlenecks', 'Capacity', 'Queues']);
   });
 });

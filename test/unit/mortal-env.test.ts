@@ -4,7 +4,7 @@ import type { SocketHandlers } from '../../protocol/env.js';
 import { createKillableEnv } from '../../tui/batch/mortal-env.js';
 
 /** An environment whose sockets are noted; destroying one closes it a moment later. */
-function recorded() {
+function createTrackingEnv() {
   const open = new Set<string>();
   const env = {
     scheduler: {} as never,
@@ -38,22 +38,22 @@ describe('killable client environment', () => {
   });
 
   it('closes every connection when killed, and calls the close handler of each', async () => {
-    const { env, open } = recorded();
-    const world = createKillableEnv(env);
-    world.env.network.connect('a:1', handlers('a'));
-    world.env.network.connect('b:1', handlers('b')).end();
+    const { env, open } = createTrackingEnv();
+    const killable = createKillableEnv(env);
+    killable.env.network.connect('a:1', handlers('a'));
+    killable.env.network.connect('b:1', handlers('b')).end();
     expect([...open]).to.deep.equal(['a:1']);
-    world.kill();
+    killable.kill();
     expect([...open]).to.deep.equal([]);
     await new Promise(setImmediate);
     expect(closed).to.have.members(['a', 'b']);
   });
 
   it('closes a connection that is opened after the kill', async () => {
-    const { env, open } = recorded();
-    const world = createKillableEnv(env);
-    world.kill();
-    world.env.network.connect('a:1', handlers('a'));
+    const { env, open } = createTrackingEnv();
+    const killable = createKillableEnv(env);
+    killable.kill();
+    killable.env.network.connect('a:1', handlers('a'));
     expect([...open]).to.deep.equal([]);
     await new Promise(setImmediate);
     expect(closed).to.deep.equal(['a']);

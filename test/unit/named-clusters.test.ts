@@ -8,7 +8,7 @@ import { DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../../tui
 
 describe('named clusters', () => {
   let home = '';
-  const before = { ...process.env };
+  const originalEnv = { ...process.env };
   beforeEach(() => {
     home = mkdtempSync(join(tmpdir(), 'named-'));
     process.env['XDG_CONFIG_HOME'] = home;
@@ -16,14 +16,14 @@ describe('named clusters', () => {
   });
   afterEach(() => {
     for (const name of ['XDG_CONFIG_HOME', 'CONCORD_CONNECT'])
-      if (before[name] === undefined) delete process.env[name];
-      else process.env[name] = before[name];
+      if (originalEnv[name] === undefined) delete process.env[name];
+      else process.env[name] = originalEnv[name];
     rmSync(home, { recursive: true });
   });
 
-  const written = (text: string) => writeFileSync(join(home, 'concord', 'clusters.yaml'), text);
-  const connect = async (given: Partial<GlobalOptions>, usual = true) =>
-    (await resolveAddresses({ ...DEFAULT_OPTIONS, ...given }, usual)).connect;
+  const writeClustersFile = (text: string) => writeFileSync(join(home, 'concord', 'clusters.yaml'), text);
+  const connect = async (options: Partial<GlobalOptions>, allowsDefault = true) =>
+    (await resolveAddresses({ ...DEFAULT_OPTIONS, ...options }, allowsDefault)).connect;
 
   it("locates clusters.yaml in the user's XDG configuration directory", () => {
     expect(clustersFilePath('/home/ann', '')).to.equal('/home/ann/.config/concord/clusters.yaml');
@@ -32,16 +32,16 @@ describe('named clusters', () => {
   });
 
   it('resolves a name to addresses given as a comma-separated string or a list', async () => {
-    written('prod: a:1, b:2\nstage: ["[::1]:3"]\n');
+    writeClustersFile('prod: a:1, b:2\nstage: ["[::1]:3"]\n');
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1', 'b:2']);
     expect(await connect({ connect: ['stage'] })).to.deep.equal(['[::1]:3']);
     expect(await connect({ connect: ['c:4'] })).to.deep.equal(['c:4']);
   });
 
   it('resolves secret_file relative to clusters.yaml, and lets --secret-file override it', async () => {
-    written('prod: { nodes: "a:1,b:2", secret_file: prod.secret }\n');
-    const login = async (given: Partial<GlobalOptions>) =>
-      (await resolveAddresses({ ...DEFAULT_OPTIONS, connect: ['prod'], ...given }, true)).login;
+    writeClustersFile('prod: { nodes: "a:1,b:2", secret_file: prod.secret }\n');
+    const login = async (options: Partial<GlobalOptions>) =>
+      (await resolveAddresses({ ...DEFAULT_OPTIONS, connect: ['prod'], ...options }, true)).login;
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1', 'b:2']);
     expect(await login({})).to.deep.equal({ by: 'secret', file: join(home, 'concord', 'prod.secret') });
     expect(await login({ secretFile: '/run/secret' })).to.deep.equal({ by: 'secret', file: '/run/secret' });
@@ -59,16 +59,16 @@ describe('named clusters', () => {
     expect(() => findNamedCluster('prod', file)).to.throw(
       `nor a cluster name in ${file}; add "prod: host:port,..." to that file`,
     );
-    written('prod: a:1\nlocal: 7101\n');
+    writeClustersFile('prod: a:1\nlocal: 7101\n');
     expect(() => findNamedCluster('prd', file)).to.throw('did you mean prod?');
     expect(() => findNamedCluster('local', file)).to.throw('local must be host:port,host:port');
     expect(() => findNamedCluster('toString', file)).to.throw('nor a cluster name in');
-    written('- a:1\n');
+    writeClustersFile('- a:1\n');
     expect(() => findNamedCluster('prod', file)).to.throw('expected lines such as');
   });
 
   it('uses CONCORD_CONNECT only if no option selects a cluster and the command allows a default cluster', async () => {
-    written('prod: a:1\n');
+    writeClustersFile('prod: a:1\n');
     process.env['CONCORD_CONNECT'] = 'prod';
     expect(await connect({})).to.deep.equal(['a:1']);
     expect(await connect({ connect: ['b:2'] })).to.deep.equal(['b:2']);

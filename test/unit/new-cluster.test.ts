@@ -13,7 +13,7 @@ import {
   RESTORE_JUMP,
 } from '../../node/startup/new-cluster.js';
 import { encode } from '../../protocol/codec.js';
-import { answer, Replica } from './replica.js';
+import { responseOf, TestReplica } from './replica.js';
 
 const INDEX = RESTORE_JUMP + 9;
 const CLUSTER: NewCluster = {
@@ -25,7 +25,7 @@ const CLUSTER: NewCluster = {
 };
 
 /** Rows as a new cluster has them, from the rows of `from`. */
-function begun(group: string, from: Tables, into: Tables): void {
+function restoreRows(group: string, from: Tables, into: Tables): void {
   // The tables of the first rows must be open.
   new FencingTokens(into);
   new MessageIds(into);
@@ -50,13 +50,13 @@ describe('restoring a backup to a new cluster', () => {
     sessions.handlers['session.open'](['worker', 10_000], { session: 0 } as never, at, {} as never);
 
     const after = new Tables();
-    const { machine: next, cluster, sessions: left } = createCoordinationMachine(after);
-    begun('c', before, after);
+    const { machine: next, cluster, sessions: restoredSessions } = createCoordinationMachine(after);
+    restoreRows('c', before, after);
     next.onRestored(0);
     expect([...cluster.members()].map(({ id, address }) => [id, address])).to.deep.equal([['m1', '127.0.0.1:7101']]);
     expect(cluster.info).to.include({ cluster: 'shop#2', shards: 2, changedIndex: INDEX });
     expect([...cluster.placements()].map(({ replicas }) => replicas)).to.deep.equal([['m1'], ['m1']]);
-    expect([...left.all()].map(({ client, ttl_ms }) => [client, ttl_ms])).to.deep.equal([['worker', 0]]);
+    expect([...restoredSessions.all()].map(({ client, ttl_ms }) => [client, ttl_ms])).to.deep.equal([['worker', 0]]);
   });
 
   it('never reuses a message ID, even in a queue that is not in the backup', () => {
@@ -66,7 +66,7 @@ describe('restoring a backup to a new cluster', () => {
     ids.next('known');
     const after = new Tables();
     const next = new MessageIds(after);
-    begun('s0', before, after);
+    restoreRows('s0', before, after);
     expect(next.next('known')).to.equal(RESTORE_JUMP + 3);
     expect(next.next('made after the backup')).to.equal(RESTORE_JUMP + 1);
   });
@@ -80,7 +80,7 @@ describe('restoring a backup to a new cluster', () => {
     keys.deleteIfEmpty('gone');
     const after = new Tables();
     const next = new KeyStore(after, new ValueStore());
-    begun('s0', before, after);
+    restoreRows('s0', before, after);
     expect(['known', 'gone', 'new'].map((key) => next.versionOf(key))).to.deep.equal([
       RESTORE_JUMP + 5,
       RESTORE_JUMP + 7,
@@ -97,7 +97,7 @@ describe('restoring a backup to a new cluster', () => {
       old.checkAndRecord({ lock: 'seen', token: 7 }, 0);
       const after = new Tables();
       const fences = new FencingTokens(after);
-      begun('s0', before, after);
+      restoreRows('s0', before, after);
       fences.onRestored();
       const accepts = (lock: string, token: number) => fences.checkAndRecord({ lock, token }, 0) === undefined;
       expect([accepts('seen', 7), accepts('unseen', INDEX - 1), accepts('seen', INDEX)]).to.deep.equal([
@@ -109,16 +109,16 @@ describe('restoring a backup to a new cluster', () => {
 
   it('rejects the fencing token of a lock held in the backup, even before its session has ended', () => {
     const before = new Tables();
-    const old = new Replica(createCoordinationMachine(before).machine);
-    const session = answer(old.run(0, 0, 'session.open', ['worker', 10_000]).outcome) as number;
+    const old = new TestReplica(createCoordinationMachine(before).machine);
+    const session = responseOf(old.run(0, 0, 'session.open', ['worker', 10_000]).outcome) as number;
     const granted = old.run(session, 1, 'lock.acquire', [1, [['held', 1]], 0, 0, 0, 0, '']);
-    const [[, , token]] = answer(granted.outcome) as [[string, number, number]];
+    const [[, , token]] = responseOf(granted.outcome) as [[string, number, number]];
     const after = new Tables();
     const { machine } = createCoordinationMachine(after);
-    begun('c', before, after);
+    restoreRows('c', before, after);
     machine.onRestored(0);
     expect(machine.fences.checkAndRecord({ lock: 'held', token }, INDEX + 1)).to.include({ code: 'FENCED' });
-    expect(new Replica(machine).look('lock.fence', ['held', token])).to.deep.equal([false, INDEX]);
+    expect(new TestReplica(machine).query('lock.fence', ['held', token])).to.deep.equal([false, INDEX]);
   });
 
   it('does not change rows unrelated to membership, sessions or counters', () => {
@@ -128,18 +128,18 @@ describe('restoring a backup to a new cluster', () => {
 
   it('continues at a log index above all entries of the old cluster, with one voter', () => {
     const configuration = { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] };
-    const head = newCheckpointMetadata(
+    const metadata = newCheckpointMetadata(
       { space: 9, index: 40, term: 3, time: 1000, configuration, rows: 2 },
       CLUSTER,
       1,
     );
-    const alone = { voters: ['m1'], outgoing: [], learners: [] };
-    expect(head).to.deep.equal({
+    const singleVoter = { voters: ['m1'], outgoing: [], learners: [] };
+    expect(metadata).to.deep.equal({
       space: 1,
       index: RESTORE_JUMP + 40,
       term: 3,
       time: 1000,
-      configuration: alone,
+      configuration: singleVoter,
       rows: 5,
     });
   });

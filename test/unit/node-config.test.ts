@@ -19,28 +19,28 @@ election_ms: 3000
 `;
 
 /** A certificate takes three files, which are not read here. */
-const CERTIFIED = { cert: 'node.crt', key: 'node.key', ca: 'ca.crt' };
+const TLS_FLAGS = { cert: 'node.crt', key: 'node.key', ca: 'ca.crt' };
 
 describe('node configuration', () => {
-  let folder: string;
+  let directory: string;
   let path: string;
 
   before(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-config-'));
-    path = join(folder, 'node.yaml');
+    directory = mkdtempSync(join(tmpdir(), 'concord-config-'));
+    path = join(directory, 'node.yaml');
   });
-  after(() => rmSync(folder, { recursive: true }));
+  after(() => rmSync(directory, { recursive: true }));
 
   /** From flags by name; undefined leaves one out. */
-  function read(flags: Record<string, string | undefined>, file?: string | Buffer) {
+  function readFromFlags(flags: Record<string, string | undefined>, file?: string | Buffer) {
     if (file !== undefined) writeFileSync(path, file);
     const argv = Object.entries(flags).flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, value]));
     return readConfig(file === undefined ? argv : [...argv, '--config', path], '1.2.3');
   }
 
-  function complaint(flags: Record<string, string | undefined>, file?: string | Buffer): string {
+  function configError(flags: Record<string, string | undefined>, file?: string | Buffer): string {
     try {
-      read(flags, file);
+      readFromFlags(flags, file);
     } catch (error) {
       expect(error).to.be.instanceOf(ConcordError);
       expect(error).to.have.property('code', 'BAD_CONFIG');
@@ -51,14 +51,14 @@ describe('node configuration', () => {
 
   it('accepts --from only for a single-node cluster, and does not require peers with it', () => {
     const from = '/tmp/all.backup';
-    expect(read({ ...FLAGS, peers: undefined, from })).to.include({ from });
-    expect(read({ ...FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
-    expect(complaint({ ...FLAGS, from })).to.contain('list only n1');
-    expect(complaint({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain('list only n1');
+    expect(readFromFlags({ ...FLAGS, peers: undefined, from })).to.include({ from });
+    expect(readFromFlags({ ...FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
+    expect(configError({ ...FLAGS, from })).to.contain('list only n1');
+    expect(configError({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain('list only n1');
   });
 
   it('fills in defaults if only the required flags are given', () => {
-    expect(read(FLAGS)).to.deep.equal({
+    expect(readFromFlags(FLAGS)).to.deep.equal({
       id: 'n1',
       cluster: 'concord',
       listen: '127.0.0.1:7101',
@@ -106,21 +106,23 @@ describe('node configuration', () => {
   });
 
   it('uses the peers as join addresses if the node is not an initial member', () => {
-    const { peers, join } = read({ ...FLAGS, id: 'n9' });
+    const { peers, join } = readFromFlags({ ...FLAGS, id: 'n9' });
     expect([...peers.keys()]).to.deep.equal([]);
     expect(join).to.deep.equal(['127.0.0.1:7101', '127.0.0.1:7102', '127.0.0.1:7103']);
   });
 
   it('rejects an HTTP address that equals the listen address', () => {
-    expect(() => read({ ...FLAGS, http: FLAGS.listen })).to.throw('http: must use a different port than listen');
+    expect(() => readFromFlags({ ...FLAGS, http: FLAGS.listen })).to.throw(
+      'http: must use a different port than listen',
+    );
   });
 
   it('reads settings from a file, and resolves relative paths against its directory', () => {
-    const { id, cluster, data, peers, election_ms, heartbeat_ms } = read({}, FILE);
+    const { id, cluster, data, peers, election_ms, heartbeat_ms } = readFromFlags({}, FILE);
     expect({ id, cluster, data, election_ms, heartbeat_ms }).to.deep.equal({
       id: 'n2',
       cluster: 'filed',
-      data: join(folder, 'data/n2'),
+      data: join(directory, 'data/n2'),
       election_ms: 3000,
       heartbeat_ms: 100,
     });
@@ -137,7 +139,7 @@ describe('node configuration', () => {
       'log-budget': '1048576',
       'keeper-fd': '3',
     };
-    const config = read(flags, FILE);
+    const config = readFromFlags(flags, FILE);
     expect(config).to.deep.include({
       id: 'n1',
       cluster: 'flagged',
@@ -148,19 +150,23 @@ describe('node configuration', () => {
       supervisor_fd: 3,
     });
     expect(config.listen).to.equal('127.0.0.1:7102');
-    expect([...read({ peers: PEERS }, FILE).peers.keys()]).to.deep.equal(['n1', 'n2', 'n3']);
+    expect([...readFromFlags({ peers: PEERS }, FILE).peers.keys()]).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
   it('accepts join addresses instead of peers', () => {
-    const { peers, join: members } = read({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102, 127.0.0.1:7103' });
+    const { peers, join: members } = readFromFlags({
+      ...FLAGS,
+      peers: undefined,
+      join: '127.0.0.1:7102, 127.0.0.1:7103',
+    });
     expect(peers.size).to.equal(0);
     expect(members).to.deep.equal(['127.0.0.1:7102', '127.0.0.1:7103']);
   });
 
   it('enables fault injection only by flag or file, and faults_hold_writes implies faults', () => {
-    const faults = (words: string[], file: string) => {
+    const faults = (args: string[], file: string) => {
       writeFileSync(path, file);
-      const { faults, faults_hold_writes } = readConfig([...words, '--config', path], '1.2.3');
+      const { faults, faults_hold_writes } = readConfig([...args, '--config', path], '1.2.3');
       return [faults, faults_hold_writes];
     };
     expect(faults([], FILE)).to.deep.equal([false, false]);
@@ -202,38 +208,42 @@ describe('node configuration', () => {
 
   it('prints each setting with its value and origin for --check', () => {
     const argv = Object.entries(FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
-    const told = resolveConfig([...argv, '--check'], '1', { variables: {}, addresses: [] });
-    expect(told.check).to.equal(true);
-    expect(formatConfig(told))
+    const output = resolveConfig([...argv, '--check'], '1', { variables: {}, addresses: [] });
+    expect(output.check).to.equal(true);
+    expect(formatConfig(output))
       .to.match(/^id +n1 +--id\n/)
       .and.to.match(/^join +- +default$/m);
-    expect(formatConfig(told)).to.match(/^peers +n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103 +--peers$/m);
+    expect(formatConfig(output)).to.match(/^peers +n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103 +--peers$/m);
   });
 
   it('allows a non-loopback listen address with a certificate or --insecure', () => {
-    const open = { ...FLAGS, listen: '10.0.0.11:7101' };
-    const { cert, key, ca } = read({ ...open, ...CERTIFIED });
+    const publicFlags = { ...FLAGS, listen: '10.0.0.11:7101' };
+    const { cert, key, ca } = readFromFlags({ ...publicFlags, ...TLS_FLAGS });
     expect([cert, key, ca]).to.deep.equal([resolve('node.crt'), resolve('node.key'), resolve('ca.crt')]);
     expect(
-      readConfig([...Object.entries(open).flatMap(([name, value]) => [`--${name}`, value]), '--insecure'], '1'),
+      readConfig([...Object.entries(publicFlags).flatMap(([name, value]) => [`--${name}`, value]), '--insecure'], '1'),
     ).to.have.property('insecure', true);
   });
 
   describe('advertised address when listening on 0.0.0.0', () => {
-    const everywhere = ['--id', 'n1', '--data', 'd', '--join', 'a:1', '--listen', '0.0.0.0:7101', '--insecure'];
-    const at = (addresses: string[], ...more: string[]) =>
-      resolveConfig([...everywhere, ...more], '1', { variables: {}, addresses }).config.advertise;
+    const wildcardArgs = ['--id', 'n1', '--data', 'd', '--join', 'a:1', '--listen', '0.0.0.0:7101', '--insecure'];
+    const advertisedAddress = (addresses: string[], ...more: string[]) =>
+      resolveConfig([...wildcardArgs, ...more], '1', { variables: {}, addresses }).config.advertise;
 
     it("defaults to the machine's only IPv4 address", () => {
-      expect(at(['10.0.0.11', 'fd00::11'])).to.equal('10.0.0.11:7101');
+      expect(advertisedAddress(['10.0.0.11', 'fd00::11'])).to.equal('10.0.0.11:7101');
     });
     it('requires --advertise if the machine has several addresses', () => {
-      expect(at(['10.0.0.11', '10.1.0.11'], '--advertise', 'm1.example:7101')).to.equal('m1.example:7101');
-      expect(() => at(['10.0.0.11', '10.1.0.11'])).to.throw(/advertise: set it to .*10.0.0.11:7101, 10.1.0.11:7101/);
+      expect(advertisedAddress(['10.0.0.11', '10.1.0.11'], '--advertise', 'm1.example:7101')).to.equal(
+        'm1.example:7101',
+      );
+      expect(() => advertisedAddress(['10.0.0.11', '10.1.0.11'])).to.throw(
+        /advertise: set it to .*10.0.0.11:7101, 10.1.0.11:7101/,
+      );
     });
     it("uses the node's own entry in the peer list", () => {
-      const flags = { id: 'n1', data: 'd', listen: '0.0.0.0:7101', peers: 'n1=10.1.0.11:7101', ...CERTIFIED };
-      expect(read(flags).advertise).to.equal('10.1.0.11:7101');
+      const flags = { id: 'n1', data: 'd', listen: '0.0.0.0:7101', peers: 'n1=10.1.0.11:7101', ...TLS_FLAGS };
+      expect(readFromFlags(flags).advertise).to.equal('10.1.0.11:7101');
     });
   });
 
@@ -247,20 +257,20 @@ describe('node configuration', () => {
       '127.1:80',
     ])
       it(`rejects the non-loopback listen address ${listen} without a certificate`, () => {
-        expect(complaint({ ...FLAGS, listen })).to.match(/^command line: listen: .*only on loopback/);
+        expect(configError({ ...FLAGS, listen })).to.match(/^command line: listen: .*only on loopback/);
       });
 
     for (const listen of ['127.0.0.1', '127.0.0.1:', ':7101', '127.0.0.1:70000', 'localhost', '[::1]', '::1:7101'])
       it(`rejects the malformed listen address ${listen}`, () => {
-        expect(complaint({ ...FLAGS, listen })).to.match(/^command line: listen: /);
+        expect(configError({ ...FLAGS, listen })).to.match(/^command line: listen: /);
       });
 
     it('accepts any loopback listen address', () => {
       for (const listen of ['127.0.0.1:0', '127.8.9.10:7101', 'localhost:65535', '[::1]:7101'])
-        expect(complaint({ ...FLAGS, listen }), listen).to.equal('no error');
+        expect(configError({ ...FLAGS, listen }), listen).to.equal('no error');
     });
 
-    const cases: [why: string, flags: Record<string, string | undefined>, complaint: RegExp][] = [
+    const cases: [title: string, flags: Record<string, string | undefined>, configError: RegExp][] = [
       ['rejects a missing id', { id: undefined }, /^command line: id: /],
       [
         'rejects an id that does not start with a letter',
@@ -303,14 +313,14 @@ describe('node configuration', () => {
       ],
       ['rejects an unknown flag', { 'no-such': '1' }, /^command line: unknown option '--no-such'/],
     ];
-    for (const [why, flags, message] of cases)
-      it(why, () => {
-        expect(complaint({ ...FLAGS, ...flags })).to.match(message);
+    for (const [title, flags, message] of cases)
+      it(title, () => {
+        expect(configError({ ...FLAGS, ...flags })).to.match(message);
       });
 
     it('rejects more than 64 members', () => {
       const peers = Array.from({ length: 65 }, (_, i) => `n${i}=127.0.0.1:${7000 + i}`).join(',');
-      expect(complaint({ ...FLAGS, peers })).to.match(/at most 64 members/);
+      expect(configError({ ...FLAGS, peers })).to.match(/at most 64 members/);
     });
 
     it('rejects positional arguments', () => {
@@ -318,15 +328,15 @@ describe('node configuration', () => {
     });
 
     it('lists every required setting that is missing', () => {
-      expect(complaint({})).to.equal('command line: id: is required; listen: is required; data: is required');
+      expect(configError({})).to.equal('command line: id: is required; listen: is required; data: is required');
     });
 
     it('reports all errors in one message', () => {
-      const message = complaint({ ...FLAGS, id: '?', listen: '0.0.0.0:1', 'segment-bytes': '1' });
+      const message = configError({ ...FLAGS, id: '?', listen: '0.0.0.0:1', 'segment-bytes': '1' });
       for (const part of ['id: ', 'listen: ', 'segment_bytes: ']) expect(message).to.contain(part);
     });
 
-    const files: [why: string, file: string | Buffer, complaint: RegExp][] = [
+    const files: [title: string, file: string | Buffer, configError: RegExp][] = [
       [
         'with an unsupported version',
         FILE.replace('version: 1', 'version: 2'),
@@ -338,22 +348,27 @@ describe('node configuration', () => {
       ['that is not a YAML map', '- 1', /must contain a YAML map of settings/],
       ['with a setting of the wrong type', FILE.replace('3000', 'soon'), /election_ms: /],
     ];
-    for (const [why, file, message] of files)
-      it(`rejects a file ${why}, and reports its path`, () => {
-        const told = complaint({}, file);
-        expect(told).to.match(message);
-        expect(told).to.contain(path);
+    for (const [title, file, message] of files)
+      it(`rejects a file ${title}, and reports its path`, () => {
+        const output = configError({}, file);
+        expect(output).to.match(message);
+        expect(output).to.contain(path);
       });
 
     it('names the flag or variable that overrode the file with an invalid value', () => {
-      expect(complaint({ 'election-ms': '2' }, FILE)).to.match(/^command line: election_ms: must be/);
-      expect(complaint({ 'heartbeat-ms': '2000' }, FILE)).to.contain(`command line and ${path}: heartbeat_ms`);
-      const around = { variables: { CONCORD_NODE_ELECTION_MS: '2' }, addresses: [] };
-      expect(() => readConfig(['--config', path], '1', around)).to.throw(/^CONCORD_NODE_ELECTION_MS: election_ms: /);
+      expect(configError({ 'election-ms': '2' }, FILE)).to.match(/^command line: election_ms: must be/);
+      expect(configError({ 'heartbeat-ms': '2000' }, FILE)).to.contain(`command line and ${path}: heartbeat_ms`);
+      const environment = { variables: { CONCORD_NODE_ELECTION_MS: '2' }, addresses: [] };
+      expect(() => readConfig(['--config', path], '1', environment)).to.throw(
+        /^CONCORD_NODE_ELECTION_MS: election_ms: /,
+      );
     });
 
     it('rejects a missing file, and reports its path', () => {
-      expect(() => readConfig(['--config', join(folder, 'missing.yaml')], '1')).to.throw(ConcordError, /missing\.yaml/);
+      expect(() => readConfig(['--config', join(directory, 'missing.yaml')], '1')).to.throw(
+        ConcordError,
+        /missing\.yaml/,
+      );
     });
   });
 });

@@ -4,7 +4,7 @@ import { makeDurableDirectory } from '../../node/storage/folder.js';
 import { beginOpenAttempt, OPEN_ATTEMPTS_MAX, type StoreOpenAttempt } from '../../node/storage/opening-guard.js';
 import type { Callback, File } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
-import { seeded, VirtualTime } from './virtual-time.js';
+import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
 const DATA = '/data/base/data.mdb';
 
@@ -12,7 +12,7 @@ describe('crash-loop guard for opening the state store', () => {
   const time = new VirtualTime();
   let disk: SimulatedDisk;
 
-  function now<T>(make: (done: Callback<T>) => void): T {
+  function runSync<T>(make: (done: Callback<T>) => void): T {
     const outcome: { error?: Error | null; value?: T } = {};
     make((error, value) => Object.assign(outcome, { error, value }));
     time.pass(0);
@@ -21,27 +21,27 @@ describe('crash-loop guard for opening the state store', () => {
   }
   /** A process starts and is about to open the state store. */
   function start(): StoreOpenAttempt {
-    const opening = now<StoreOpenAttempt | null>((done) => beginOpenAttempt(disk.mount(), '/data/base', done));
+    const opening = runSync<StoreOpenAttempt | null>((done) => beginOpenAttempt(disk.mount(), '/data/base', done));
     if (opening === null) throw new Error('no opening');
     return opening;
   }
   /** As many attempts as there may be, each ended by `end`. */
-  function attempts(end: () => void): void {
+  function exhaustAttempts(end: () => void): void {
     for (let i = 0; i < OPEN_ATTEMPTS_MAX; i++) {
       expect(start().needsInspection, `attempt ${i + 1}`).to.equal(false);
       end();
     }
   }
-  const end = (opening: StoreOpenAttempt) => now<void>((done) => opening.finish(done));
+  const end = (opening: StoreOpenAttempt) => runSync<void>((done) => opening.finish(done));
 
   /** A disk that has a state store. */
   function makeStore(): void {
     disk = new SimulatedDisk(time);
     const files = disk.mount();
-    now<void>((done) => makeDurableDirectory(files, '/data/base', done));
-    const file = now<File>((done) => files.open(DATA, { create: true }, done));
-    now<void>((done) => file.close(done));
-    now<void>((done) => files.syncFolder('/data/base', done));
+    runSync<void>((done) => makeDurableDirectory(files, '/data/base', done));
+    const file = runSync<File>((done) => files.open(DATA, { create: true }, done));
+    runSync<void>((done) => file.close(done));
+    runSync<void>((done) => files.syncFolder('/data/base', done));
   }
 
   beforeEach(makeStore);
@@ -56,7 +56,7 @@ describe('crash-loop guard for opening the state store', () => {
 
   it('records no attempts if there is no state store yet', () => {
     disk = new SimulatedDisk(time);
-    attempts(() => disk.kill());
+    exhaustAttempts(() => disk.kill());
     expect([start().needsInspection, disk.paths()]).to.deep.equal([false, []]);
   });
 
@@ -71,7 +71,7 @@ describe('crash-loop guard for opening the state store', () => {
   });
 
   it('flags a state store as suspect after the maximum number of failed attempts', () => {
-    attempts(() => disk.kill());
+    exhaustAttempts(() => disk.kill());
     for (let i = 0; i < 3; i++) {
       expect(start().needsInspection).to.equal(true);
       disk.kill();
@@ -83,11 +83,11 @@ describe('crash-loop guard for opening the state store', () => {
     disk.kill();
     end(start());
     disk.kill();
-    attempts(() => disk.kill());
+    exhaustAttempts(() => disk.kill());
   });
 
   it('counts attempts that ended in a power failure, even if unsynced writes are lost', () => {
-    attempts(() => disk.crash({ random: seeded(1), fate: 'lost' }));
+    exhaustAttempts(() => disk.crash({ random: xorshiftRandom(1), fate: 'lost' }));
     expect(start().needsInspection).to.equal(true);
   });
 
@@ -100,16 +100,16 @@ describe('crash-loop guard for opening the state store', () => {
       }
       start().finish(() => {});
       for (let i = 0; i < steps; i++) time.step();
-      disk.crash({ random: seeded(steps), fate: 'kept' });
+      disk.crash({ random: xorshiftRandom(steps), fate: 'kept' });
       expect(start().needsInspection, `${steps} steps`).to.equal(false);
     }
   });
 
   it('allows a new state store after the corrupt one is quarantined', () => {
-    attempts(() => disk.kill());
+    exhaustAttempts(() => disk.kill());
     const opening = start();
     expect(opening.needsInspection).to.equal(true);
-    now<void>((done) => disk.mount().rename('/data/base', '/data/base-damaged', done));
+    runSync<void>((done) => disk.mount().rename('/data/base', '/data/base-damaged', done));
     end(opening);
     expect(start().needsInspection).to.equal(false);
   });

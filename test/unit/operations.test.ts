@@ -4,42 +4,46 @@ import type { Outcome } from '../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { Replica } from './replica.js';
+import { TestReplica } from './replica.js';
 
-const A = 11;
+const SESSION = 11;
 
 describe('operation validation', () => {
   /** The first command of a session, with a body that may be anything. */
   const send = (operation: OperationName, argument: unknown, name = ''): Outcome | undefined =>
-    new Replica(createShardMachine('s0')).run(A, 1, operation, argument as never, { name }).outcome;
-  const text = (outcome: Outcome | undefined): string =>
+    new TestReplica(createShardMachine('s0')).run(SESSION, 1, operation, argument as never, { name }).outcome;
+  const formatOutcome = (outcome: Outcome | undefined): string =>
     outcome?.form === 'refusal' ? `${outcome.code}: ${outcome.message}` : `${outcome?.form}`;
 
   it('rejects a read sent as a command, and a command sent as a read', () => {
-    expect(text(send('queue.size', []))).to.equal('INVALID: this operation is a read, but was sent as a command');
+    expect(formatOutcome(send('queue.size', []))).to.equal(
+      'INVALID: this operation is a read, but was sent as a command',
+    );
     const { machine } = createCoordinationMachine();
     const { number } = OPERATIONS['sem.set'];
-    expect(text(machine.read(number, encode(['s', 1])))).to.equal(
+    expect(formatOutcome(machine.read(number, encode(['s', 1])))).to.equal(
       'INVALID: this operation is a command, but was sent as a read',
     );
   });
 
   it('rejects an invalid queue name or key before checking the argument', () => {
-    expect(text(send('queue.enqueue', [1], 'a\u0007'))).to.equal(
+    expect(formatOutcome(send('queue.enqueue', [1], 'a\u0007'))).to.equal(
       'INVALID: a queue name must not contain control characters',
     );
-    expect(text(send('line.read', [], ''))).to.match(/^INVALID: a key must have 1 to 255 characters/);
+    expect(formatOutcome(send('line.read', [], ''))).to.match(/^INVALID: a key must have 1 to 255 characters/);
   });
 
   it("rejects a malformed argument with the message from the operation's declaration", () => {
-    expect(text(send('queue.enqueue', [1]))).to.equal(
+    expect(formatOutcome(send('queue.enqueue', [1]))).to.equal(
       'INVALID: invalid argument for queue.enqueue: expected [body], with the body as bytes',
     );
-    expect(text(send('queue.take', []))).to.equal('INVALID: invalid argument for queue.take: expected [wait_ms]');
-    expect(text(send('queue.produce', []))).to.equal(
+    expect(formatOutcome(send('queue.take', []))).to.equal(
+      'INVALID: invalid argument for queue.take: expected [wait_ms]',
+    );
+    expect(formatOutcome(send('queue.produce', []))).to.equal(
       'INVALID: invalid request: queue.produce has other arguments than those sent; see protocol/docs/reference.md',
     );
-    expect(text(send('line.take', [4, 0], 'k'))).to.equal(
+    expect(formatOutcome(send('line.take', [4, 0], 'k'))).to.equal(
       'INVALID: invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
     );
   });

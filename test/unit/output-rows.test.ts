@@ -9,10 +9,10 @@ import { outputRows, replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
 import { okReply, parsedField } from '../terminal/screen-world.js';
 
-const look = createTheme({ ascii: false, colour: false });
+const theme = createTheme({ ascii: false, colour: false });
 
-function shown(command: string, result: unknown, width: number): string[] {
-  return replyRows(okReply(command, result, { ms: 2 }), width, look).map((row) => rowText(row, look));
+function renderReply(command: string, result: unknown, width: number): string[] {
+  return replyRows(okReply(command, result, { ms: 2 }), width, theme).map((row) => rowText(row, theme));
 }
 
 const QUEUE = {
@@ -23,7 +23,7 @@ const QUEUE = {
 
 describe('TUI output of commands without a reply', () => {
   const long = `write k ${'v'.repeat(200)}`;
-  const rows = (entries: readonly OutputEntry[]) => outputRows(entries, 60, look, 0).map((row) => rowText(row, look));
+  const rows = (entries: readonly OutputEntry[]) => outputRows(entries, 60, theme, 0).map((row) => rowText(row, theme));
 
   it('shows "queued" or "not run" even if the command line must be truncated', () => {
     const queued = { form: 'queued', id: 2, line: long, asked: false } as const;
@@ -50,11 +50,11 @@ describe('TUI output of commands without a reply', () => {
 
 describe('TUI output of a reply', () => {
   it('wraps between words, regardless of their colours', () => {
-    expect(shown('kill n3', { node: 'n3' }, 30)).to.deep.equal([
+    expect(renderReply('kill n3', { node: 'n3' }, 30)).to.deep.equal([
       '  ✓ killed n3: `start n3`',
       '    restarts it       n1 2.0ms',
     ]);
-    expect(shown('queue jobs', QUEUE, 60)).to.deep.equal([
+    expect(renderReply('queue jobs', QUEUE, 60)).to.deep.equal([
       '  ✓ queue: "jobs"  oldest: 1.5s  settings: {concurrency:',
       '    null, maxDeliver: 5, visibility: 30000, dedupWindow:',
       '    300000, paused: false}                          n1 2.0ms',
@@ -64,8 +64,8 @@ describe('TUI output of a reply', () => {
   it('shows a cancelled command as an error only if it may have taken effect', () => {
     const rows = (command: string, definite: boolean) => {
       const error = new ConcordError('CANCELLED', undefined, { definite });
-      const given = { ...errorReply(command, error, null), ...parsedField(command) };
-      return replyRows(given, 60, look).map((row) => rowText(row, look));
+      const failedReply = { ...errorReply(command, error, null), ...parsedField(command) };
+      return replyRows(failedReply, 60, theme).map((row) => rowText(row, theme));
     };
     expect(rows('size', true)).to.deep.equal(['    cancelled']);
     expect(rows('acquire deploy', false)).to.deep.equal(['    cancelled']);
@@ -73,9 +73,9 @@ describe('TUI output of a reply', () => {
   });
 
   it('shows which nodes have a key in their cache', () => {
-    const said = (states: object) => shown('line city', { key: 'city', owner: 4, states }, 100)[0]?.trimEnd();
-    expect(said({ n1: 'M', n2: 'I' })).to.match(/^ {2}✓ cache state of city: M on n1 and I on n2 /);
-    expect(said({})).to.match(/^ {2}✓ no node has city in its cache /);
+    const firstRow = (states: object) => renderReply('line city', { key: 'city', owner: 4, states }, 100)[0]?.trimEnd();
+    expect(firstRow({ n1: 'M', n2: 'I' })).to.match(/^ {2}✓ cache state of city: M on n1 and I on n2 /);
+    expect(firstRow({})).to.match(/^ {2}✓ no node has city in its cache /);
   });
 
   it('fits the important columns of a file listing into 80 columns', () => {
@@ -87,7 +87,7 @@ describe('TUI output of a reply', () => {
       missing: [],
       at: '2026-12-21T21:56:40Z',
     };
-    expect(shown('ls', [{ ...file, sha256: 'a'.repeat(64) }], 76).slice(1)).to.deep.equal([
+    expect(renderReply('ls', [{ ...file, sha256: 'a'.repeat(64) }], 76).slice(1)).to.deep.equal([
       '    PATH    VERSION   SIZE  ON        MISSING  AT',
       '    readme        1  10069  n1 n2 n3  -        2026-12-21T21:56:40Z',
     ]);
@@ -100,19 +100,21 @@ describe('TUI output of a reply', () => {
       receipt: 's5.jobs.1.1',
       deliveries: 1,
     };
-    expect(shown('consume jobs', [message], 60)).to.deep.equal([
+    expect(renderReply('consume jobs', [message], 60)).to.deep.equal([
       '  ✓ 1 message: when done, `ack s5.jobs.1.1`         n1 2.0ms',
       '    id: 1  body: {url: "https://example.com/a/a/a/a/a/a/a/a/',
       '        a/a/a/a/"}  receipt: "s5.jobs.1.1"  deliveries: 1',
     ]);
-    expect(shown('consume jobs', [{ ...message, body: 5 }], 60)[1]).to.equal('    ID  BODY  RECEIPT      DELIVERIES');
+    expect(renderReply('consume jobs', [{ ...message, body: 5 }], 60)[1]).to.equal(
+      '    ID  BODY  RECEIPT      DELIVERIES',
+    );
   });
 
   it('never truncates the body of a message consumed with --auto-ack', () => {
     const message = (id: number, body: unknown) => ({ id, body, receipt: null, deliveries: 1, failures: 0 });
     const long = `${'some words, and more. '.repeat(400)}THE END`;
     for (const bodies of [[long], [long, 5], [Buffer.alloc(40, 1), 5], [[[[[[[['deep']]]]]]], 5]]) {
-      const rows = shown(
+      const rows = renderReply(
         'consume jobs --auto-ack',
         bodies.map((body, i) => message(i + 1, body)),
         76,
@@ -120,21 +122,21 @@ describe('TUI output of a reply', () => {
       const text = rows.join('').replaceAll(' ', '');
       for (const body of bodies) expect(text).to.include(formatValue(body).replaceAll(' ', ''));
     }
-    expect(shown('consume jobs --auto-ack', [message(1, 5), message(2, 6)], 76)).to.have.length(4);
+    expect(renderReply('consume jobs --auto-ack', [message(1, 5), message(2, 6)], 76)).to.have.length(4);
   });
 
   it('shows notes after the result', () => {
     const reply = successReply('enqueue 3.10', { result: { queue: 'default', id: 1 }, notes: ['one', 'two'] }, 2);
-    const rows = replyRows(reply, 60, look).map((row) => rowText(row, look));
+    const rows = replyRows(reply, 60, theme).map((row) => rowText(row, theme));
     expect(rows.slice(1)).to.deep.equal(['    one', '    two']);
   });
 
   it('describes a change to a queue in a sentence', () => {
-    const said = (command: string) => shown(command, QUEUE, 100)[0]?.replace(/ +n1 2\.0ms$/, '');
-    expect(said('queue jobs set concurrency=3 visibility=2m')).to.equal(
+    const firstRow = (command: string) => renderReply(command, QUEUE, 100)[0]?.replace(/ +n1 2\.0ms$/, '');
+    expect(firstRow('queue jobs set concurrency=3 visibility=2m')).to.equal(
       '  ✓ set concurrency=3 and visibility=2m on queue jobs',
     );
-    expect(said('queue jobs remove 17')).to.equal('  ✓ deleted message 17 from queue jobs');
-    expect(said('queue jobs delete')).to.equal('  ✓ deleted queue jobs with its messages and settings');
+    expect(firstRow('queue jobs remove 17')).to.equal('  ✓ deleted message 17 from queue jobs');
+    expect(firstRow('queue jobs delete')).to.equal('  ✓ deleted queue jobs with its messages and settings');
   });
 });

@@ -25,9 +25,9 @@ describe('user of the current process', () => {
     const { stdout, stderr, error } = spawnSync(process.execPath, ['--input-type=module', '-e', program], options);
     // Only root can be somebody else.
     if (error !== undefined) this.skip();
-    const folder = join(tmpdir(), `concord-${uid}`);
-    rmSync(folder, { recursive: true, force: true });
+    const directory = join(tmpdir(), `concord-${uid}`);
+    rmSync(directory, { recursive: true, force: true });
     expect(stderr).to.equal('');
-    expect(stdout).to.match(new RegExp(`^${folder}/\\w+\\.sock /.+/data/local\\n$`));
+    expect(stdout).to.match(new RegExp(`^${directory}/\\w+\\.sock /.+/data/local\\n$`));
   });
 });

@@ -3,10 +3,10 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { forEachPackedRow, ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';
 
-type Entry = readonly [key: string, value: string | null];
+type HexRow = readonly [key: string, value: string | null];
 
-function unpack(packed: Buffer): Entry[] {
-  const rows: Entry[] = [];
+function unpack(packed: Buffer): HexRow[] {
+  const rows: HexRow[] = [];
   forEachPackedRow(packed, (key, value) => rows.push([key.toString('hex'), value?.toString('hex') ?? null]));
   return rows;
 }
@@ -19,7 +19,7 @@ describe('packed rows', () => {
     fc.assert(
       fc.property(rows, fc.integer({ min: 1, max: 4_000 }), (entries, bytes_full) => {
         const packer = new RowPacker(bytes_full);
-        const out: Entry[] = [];
+        const out: HexRow[] = [];
         for (const [key, value] of entries) {
           if (value === null) packer.delete(key);
           else packer.put(key, value);

@@ -4,15 +4,15 @@ import { join } from 'node:path';
 import { projectRoot } from '../mutations/source.js';
 
 /** A page as it stands. With UPDATE=1 its part `name` is written anew first. */
-export function pageWith(path: string, name: string, text: string): string {
+export function readGeneratedPage(path: string, name: string, text: string): string {
   const file = join(projectRoot(), path);
   const page = readFileSync(file, 'utf8');
-  if (process.env['UPDATE'] === '1') writeFileSync(file, withPart(page, name, text));
+  if (process.env['UPDATE'] === '1') writeFileSync(file, replaceSection(page, name, text));
   return readFileSync(file, 'utf8');
 }
 
 /** The page with `text` as its part `name`. @throws Error when it has none */
-export function withPart(page: string, name: string, text: string): string {
+export function replaceSection(page: string, name: string, text: string): string {
   const begin = `<!-- generated: ${name} -->`;
   const start = page.indexOf(begin) + begin.length;
   const end = page.indexOf('<!-- end -->', start);
@@ -21,7 +21,7 @@ export function withPart(page: string, name: string, text: string): string {
 }
 
 /** The code in the two columns of the table on a page, step by step. */
-export function columnsOf(path: string): (readonly [string, string])[] {
+export function readCodeColumns(path: string): (readonly [string, string])[] {
   const page = readFileSync(join(projectRoot(), path), 'utf8');
   const table = page.slice(page.indexOf('<table>'), page.indexOf('</table>'));
   return [...table.matchAll(/<tr><td>\n\n```js\n(.*?)\n```\n\n<\/td><td>\n\n```js\n(.*?)\n```/gs)].map(

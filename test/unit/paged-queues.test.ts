@@ -13,15 +13,15 @@ import { Tables } from '../../node/services/tables.js';
 import { encode } from '../../protocol/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { RowStore } from '../differential/store.js';
-import { Replica } from './replica.js';
+import { TestReplica } from './replica.js';
 
 const SESSION = 11;
 const HOUR = 3_600_000;
-const SWITCH = { index: 0, term: 1, time: 0, version: RULES_V4 };
+const RULES_SWITCH = { index: 0, term: 1, time: 0, version: RULES_V4 };
 const NO_KEY = Buffer.alloc(0);
 
 /** A state store that counts what its tables read, and is written and loaded as by a node. */
-class Disk extends RowStore {
+class CountingStore extends RowStore {
   reads = 0;
   bytesRead = 0;
 
@@ -45,10 +45,10 @@ class Disk extends RowStore {
   }
 
   /** `meanwhile` runs while the checkpoint is being written. */
-  checkpoint(tables: Tables, meanwhile = () => {}): void {
+  checkpoint(tables: Tables, duringWrite = () => {}): void {
     tables.enableRowCounts();
     const cut = tables.beginCheckpoint();
-    meanwhile();
+    duringWrite();
     const slices: Buffer[] = [];
     for (let slice = cut.next(4096); slice !== null; slice = cut.next(4096)) slices.push(slice);
     this.commit(slices);
@@ -65,62 +65,64 @@ class Disk extends RowStore {
   }
 }
 
-class Shard {
-  readonly disk = new Disk();
+class TestShard {
+  readonly disk = new CountingStore();
   readonly #limits: QueueLimits;
   tables = this.disk.newTables();
-  replica: Replica;
+  replica: TestReplica;
   #lane = 0;
 
   constructor(limits: Partial<QueueLimits> = {}) {
     this.#limits = { ...QUEUE_LIMITS, ...limits };
-    this.replica = new Replica(createShardMachine('s0', this.tables, { queue: this.#limits }));
+    this.replica = new TestReplica(createShardMachine('s0', this.tables, { queue: this.#limits }));
     this.replica.apply(encodeTimestampEntry(1_700_000_000_000, false));
-    this.ask('queue.keep', [HOUR]);
+    this.run('queue.keep', [HOUR]);
   }
 
-  ask<N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs'): unknown {
-    return this.replica.ask(SESSION, ++this.#lane, operation, argument, { name, confirmed: this.#lane - 1 });
+  run<N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs'): unknown {
+    return this.replica.execute(SESSION, ++this.#lane, operation, argument, { name, confirmed: this.#lane - 1 });
   }
 
   switchRules(): this {
     const { replica } = this;
-    replica.machine.applyEntry(encodeTickEntry(), { ...SWITCH, index: ++replica.index, time: replica.time });
+    replica.machine.applyEntry(encodeTickEntry(), { ...RULES_SWITCH, index: ++replica.index, time: replica.time });
     return this;
   }
 
   /** Returns the id of a new message that is in flight. */
-  take(name = 'jobs'): number {
-    const id = this.ask('queue.enqueue', [encode(0)], name) as number;
-    this.ask('queue.consume', [1, 0, 0, false], name);
+  enqueueAndConsume(name = 'jobs'): number {
+    const id = this.run('queue.enqueue', [encode(0)], name) as number;
+    this.run('queue.consume', [1, 0, 0, false], name);
     return id;
   }
 
   finish(bytes: number, count = 1, name = 'jobs'): void {
-    for (let i = 0; i < count; i++) this.ask('queue.finish', [this.take(name), 1, Buffer.alloc(bytes, i)], name);
+    for (let i = 0; i < count; i++)
+      this.run('queue.finish', [this.enqueueAndConsume(name), 1, Buffer.alloc(bytes, i)], name);
   }
 
   schedule(name: string, bytes: number, cron = ''): void {
-    this.ask('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
+    this.run('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
   }
 
   /** Uses every paged table. */
   fill(): void {
     this.finish(10_000, 20);
-    this.ask('queue.progress', [this.take(), 1, encode(40)]);
+    this.run('queue.progress', [this.enqueueAndConsume(), 1, encode(40)]);
     for (let i = 0; i < 20; i++) this.schedule(`s${i}`, 10_000, i < 10 ? '' : '* * * * *');
-    this.ask('queue.set', [null, 1, null, null, null], 'dead');
-    for (let i = 0; i < 20; i++) this.ask('queue.fail', [this.take('dead'), 1, 0, 'why', 'at'.repeat(1000)], 'dead');
-    this.ask('queue.line', ['g'.repeat(250), new Array(200).fill([encode(0), 0, 4, '', 0])], 'lines');
+    this.run('queue.set', [null, 1, null, null, null], 'dead');
+    for (let i = 0; i < 20; i++)
+      this.run('queue.fail', [this.enqueueAndConsume('dead'), 1, 0, 'why', 'at'.repeat(1000)], 'dead');
+    this.run('queue.line', ['g'.repeat(250), new Array(200).fill([encode(0), 0, 4, '', 0])], 'lines');
   }
 
   /** What reads return about the data of `fill`. */
-  view(): unknown {
+  readAll(): unknown {
     const { replica } = this;
     return [
-      replica.look('queue.recall', [7], 'jobs'),
-      replica.look('queue.stacks', [[1, 20, 21]], 'dead'),
-      replica.look('queue.schedules', ['s3', 2], 'jobs'),
+      replica.query('queue.recall', [7], 'jobs'),
+      replica.query('queue.stacks', [[1, 20, 21]], 'dead'),
+      replica.query('queue.schedules', ['s3', 2], 'jobs'),
       replica.machine
         .service(QueueService)
         ?.recentQueues()
@@ -140,24 +142,24 @@ class Shard {
     const machine = createShardMachine('s0', this.tables, { queue: this.#limits });
     disk.load(this.tables);
     machine.onRestored(replica.time);
-    this.replica = Object.assign(new Replica(machine), { index: replica.index, time: replica.time });
+    this.replica = Object.assign(new TestReplica(machine), { index: replica.index, time: replica.time });
     return disk.bytesRead;
   }
 
   /** [events missed, events returned] for a listener that starts at the beginning. */
   events(name = 'jobs'): number[] {
-    const [, missed, events] = this.ask('queue.listen', [0, 1000, 0], name) as [number, number, unknown[]];
+    const [, missed, events] = this.run('queue.listen', [0, 1000, 0], name) as [number, number, unknown[]];
     return [missed, events.length];
   }
 }
 
 describe('queue data in the state store', () => {
   it('stores no row counts or derived rows before the v4 rules, and rebuilds the indexes at startup', () => {
-    const shard = new Shard();
+    const shard = new TestShard();
     shard.fill();
-    const before = shard.view();
+    const before = shard.readAll();
     shard.restart();
-    expect(shard.view()).to.deep.equal(before);
+    expect(shard.readAll()).to.deep.equal(before);
     expect(shard.tables.version).to.equal(4);
     const ofQueues = (keys: Buffer[]) => keys.map(String).filter((key) => key.startsWith('queues.'));
     const stored = [...shard.disk.rowsAfter('s0', NO_KEY)].map(({ key }) => key);
@@ -165,18 +167,18 @@ describe('queue data in the state store', () => {
   });
 
   it('marks the derived rows dirty on switching to the v4 rules, and reads few bytes at later startups', () => {
-    const shard = new Shard();
+    const shard = new TestShard();
     shard.fill();
     expect(shard.restart()).to.be.above(450_000);
     expect(shard.tables.dirtyBytes).to.equal(0);
-    const before = shard.switchRules().view();
+    const before = shard.switchRules().readAll();
     expect(shard.tables.dirtyBytes).to.be.above(50_000);
     expect(shard.restart()).to.be.below(30_000);
-    expect(shard.view()).to.deep.equal(before);
+    expect(shard.readAll()).to.deep.equal(before);
   });
 
   it('counts job results and schedule bodies as dirty bytes by their size', () => {
-    const shard = new Shard();
+    const shard = new TestShard();
     shard.finish(60_000, 10);
     expect(shard.tables.dirtyBytes).to.be.within(600_000, 620_000);
     shard.schedule('large', 900_000);
@@ -185,7 +187,7 @@ describe('queue data in the state store', () => {
   });
 
   it('does not read the state store per job for a queue without job events, message groups or schedules', () => {
-    const shard = new Shard().switchRules();
+    const shard = new TestShard().switchRules();
     shard.fill();
     shard.restart();
     shard.finish(1, 1, 'plain');
@@ -195,7 +197,7 @@ describe('queue data in the state store', () => {
   });
 
   it('evicts all job events above the byte limit in one log entry before the v4 rules', () => {
-    const shard = new Shard({ job_events_bytes_max: 1200 });
+    const shard = new TestShard({ job_events_bytes_max: 1200 });
     shard.finish(1, 1100);
     shard.finish(1150);
     expect(shard.replica.machine.deadline()).to.be.above(0);
@@ -203,17 +205,17 @@ describe('queue data in the state store', () => {
   });
 
   it('evicts job events over several log entries under the v4 rules, and only from the same queue', () => {
-    const shard = new Shard({ job_events_bytes_max: 1200 }).switchRules();
-    shard.ask('queue.keep', [HOUR], 'other');
+    const shard = new TestShard({ job_events_bytes_max: 1200 }).switchRules();
+    shard.run('queue.keep', [HOUR], 'other');
     shard.finish(10, 1, 'other');
-    const id = shard.take('other');
+    const id = shard.enqueueAndConsume('other');
     shard.finish(1, 1100);
     shard.finish(1150);
     shard.restart();
     expect(shard.replica.machine.deadline()).to.equal(0);
-    shard.ask('queue.finish', [id, 1, null], 'other');
+    shard.run('queue.finish', [id, 1, null], 'other');
     expect(shard.replica.machine.deadline()).to.equal(0);
-    shard.replica.wait(0);
+    shard.replica.advance(0);
     expect(shard.replica.machine.deadline()).to.be.above(0);
     expect([shard.events(), shard.events('other')]).to.deep.equal([
       [1060, 41],
@@ -222,16 +224,16 @@ describe('queue data in the state store', () => {
   });
 
   it('limits the bytes of due schedules per log entry only under the v4 rules', () => {
-    const shard = new Shard();
+    const shard = new TestShard();
     for (let i = 0; i < 7; i++) shard.schedule(`s${i}`, 999_000);
-    const sizeAfter = (ms: number) => shard.replica.wait(ms) && shard.replica.look('queue.size', [], 'jobs');
+    const sizeAfter = (ms: number) => shard.replica.advance(ms) && shard.replica.query('queue.size', [], 'jobs');
     expect(sizeAfter(1000)).to.equal(7);
     shard.switchRules();
     expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
   });
 
   it('plans at most 16 MiB of schedule bodies per log entry under the v4 rules', () => {
-    const shard = new Shard().switchRules();
+    const shard = new TestShard().switchRules();
     for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
     const unplanned = () => [...shard.replica.machine.unplannedSchedules()];
     const plans = unplanned().map(({ queue, name, made }): [string, string, number, number] => [
@@ -248,7 +250,7 @@ describe('queue data in the state store', () => {
     const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
     const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
     const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
-      const disk = new Disk();
+      const disk = new CountingStore();
       const open = () => {
         const tables = disk.newTables();
         const opened = { tables, groups: new MessageGroups(tables), rules: new Rules(tables) };
@@ -257,7 +259,7 @@ describe('queue data in the state store', () => {
       };
       let state = open();
       let last = 0;
-      const model = { a: new GroupModel(), b: new GroupModel() };
+      const model = { a: new MessageGroupModel(), b: new MessageGroupModel() };
       for (const [kind, name, count] of steps) {
         const group = model[name];
         const join = (id: number, isNew: boolean) => {
@@ -269,39 +271,39 @@ describe('queue data in the state store', () => {
         };
         const actions = {
           join: () => join(++last, true),
-          next: () => leave(group.turn, true),
-          die: () => leave(count % 2 === 0 ? group.turn : group.waiting.at(-1), false),
+          next: () => leave(group.activeId, true),
+          die: () => leave(count % 2 === 0 ? group.activeId : group.waiting.at(-1), false),
           remove: () => leave(group.waiting[(7 * count) % group.waiting.length] ?? group.dead[0], true),
           redrive: () => group.dead.length > 0 && join(group.dead.pop() as number, false),
         };
-        if (kind === 'switch') state.rules.advance(SWITCH);
+        if (kind === 'switch') state.rules.advance(RULES_SWITCH);
         else if (kind === 'cut') disk.checkpoint(state.tables, actions.next);
         else if (kind === 'restart') {
           disk.checkpoint(state.tables);
           state = open();
         } else for (let i = 0; i < (kind === 'join' ? 2 * count : count / 2); i++) actions[kind]();
-        expect(state.groups.hasActiveMessage('q', name)).to.equal(group.turn !== undefined);
+        expect(state.groups.hasActiveMessage('q', name)).to.equal(group.activeId !== undefined);
       }
     });
     fc.assert(property, { numRuns: 40 });
   });
 });
 
-class GroupModel {
-  turn: number | undefined;
+class MessageGroupModel {
+  activeId: number | undefined;
   waiting: number[] = [];
   dead: number[] = [];
 
   join(id: number): void {
-    if (this.turn === undefined) this.turn = id;
+    if (this.activeId === undefined) this.activeId = id;
     else this.waiting = [...this.waiting, id].sort((a, b) => a - b);
   }
 
   leave(id: number, isGone: boolean): number | undefined {
-    this.waiting = this.waiting.filter((one) => one !== id);
-    this.dead = isGone ? this.dead.filter((one) => one !== id) : [...this.dead, id];
-    if (id !== this.turn) return undefined;
-    this.turn = this.waiting.shift();
-    return this.turn;
+    this.waiting = this.waiting.filter((other) => other !== id);
+    this.dead = isGone ? this.dead.filter((other) => other !== id) : [...this.dead, id];
+    if (id !== this.activeId) return undefined;
+    this.activeId = this.waiting.shift();
+    return this.activeId;
   }
 }

@@ -9,10 +9,10 @@ import type { SortedIndex } from '../../node/services/table.js';
 import { Tables } from '../../node/services/tables.js';
 import { forEachPackedRow } from '../../node/world/packed-rows.js';
 
-const NAME = 'many';
+const TABLE_NAME = 'many';
 
 /** A state store that counts how often it is read. */
-class Store {
+class CountingStore {
   readonly rows = new InMemoryRows();
   reads = 0;
   /** Rows that scans have read. */
@@ -44,26 +44,26 @@ class Store {
 }
 
 /** A table over a state store, and how it is written down. */
-class Subject {
-  store = new Store();
+class TableFixture {
+  store = new CountingStore();
   tables = new Tables(undefined, () => this.store.view);
-  table: SortedIndex<string, number> = this.tables.openPaged(NAME, stringKey, numberRow);
+  table: SortedIndex<string, number> = this.tables.openPaged(TABLE_NAME, stringKey, numberRow);
 
   /** Tells all that has changed; `meanwhile` happens before it stands in the state store. Returns what was told: '+key' or '-key', '#' for the number of rows. */
-  cut(meanwhile = () => {}): string[] {
-    const told: string[] = [];
+  checkpoint(duringWrite = () => {}): string[] {
+    const written: string[] = [];
     const cut = this.tables.beginCheckpoint();
-    meanwhile();
+    duringWrite();
     const rows: [Buffer, Buffer | null][] = [];
     for (let slice = cut.next(20); slice !== null; slice = cut.next(20))
       forEachPackedRow(slice, (key, value) => {
-        const own = Buffer.from(key.subarray(NAME.length + 1));
-        told.push(own.length === 0 ? '#' : `${value === null ? '-' : '+'}${stringKey.decode(own)}`);
-        rows.push([own, value && Buffer.from(value)]);
+        const tableKey = Buffer.from(key.subarray(TABLE_NAME.length + 1));
+        written.push(tableKey.length === 0 ? '#' : `${value === null ? '-' : '+'}${stringKey.decode(tableKey)}`);
+        rows.push([tableKey, value && Buffer.from(value)]);
       });
     for (const [key, value] of rows) this.store.rows.retain(key, value);
     cut.onFlushed();
-    return told;
+    return written;
   }
 
   /** As if there were many. */
@@ -74,14 +74,14 @@ class Subject {
   /** A new process: rows are fed until it says that it needs no more. Returns how many were. */
   restart(): number {
     this.tables = new Tables(undefined, () => this.store.view);
-    this.table = this.tables.openPaged(NAME, stringKey, numberRow);
+    this.table = this.tables.openPaged(TABLE_NAME, stringKey, numberRow);
     let fed = 0;
     const all = [...this.store.rows.scanAfter(Buffer.alloc(0))];
     const count = this.store.rows.get(Buffer.alloc(0));
     if (count !== undefined) all.unshift([Buffer.alloc(0), count]);
     for (const [key, value] of all) {
       fed++;
-      if (this.tables.loadRow(Buffer.concat([Buffer.from(`${NAME}\0`), key]), value) !== undefined) break;
+      if (this.tables.loadRow(Buffer.concat([Buffer.from(`${TABLE_NAME}\0`), key]), value) !== undefined) break;
     }
     return fed;
   }
@@ -89,53 +89,53 @@ class Subject {
 
 describe('paged table (rows kept in the state store)', () => {
   it('checkpoints only changed rows, and omits a row added and deleted since the last checkpoint', () => {
-    const subject = new Subject();
-    for (const key of ['a', 'b', 'c']) subject.table.put(key, 1);
-    subject.table.delete('b');
-    expect(subject.cut()).to.deep.equal(['+a', '+c']);
-    subject.table.put('c', 2);
-    subject.table.delete('a');
-    expect(subject.cut()).to.deep.equal(['-a', '+c']);
-    expect(subject.cut()).to.deep.equal([]);
+    const fixture = new TableFixture();
+    for (const key of ['a', 'b', 'c']) fixture.table.put(key, 1);
+    fixture.table.delete('b');
+    expect(fixture.checkpoint()).to.deep.equal(['+a', '+c']);
+    fixture.table.put('c', 2);
+    fixture.table.delete('a');
+    expect(fixture.checkpoint()).to.deep.equal(['-a', '+c']);
+    expect(fixture.checkpoint()).to.deep.equal([]);
   });
 
   it("keeps the previous release's format while the table is small", () => {
-    const subject = new Subject();
-    for (let i = 0; i < 100; i++) subject.table.put(`${i}`, i);
-    subject.tables.enableRowCounts();
-    expect(subject.cut()).to.have.length(100);
-    expect(subject.restart()).to.equal(100);
+    const fixture = new TableFixture();
+    for (let i = 0; i < 100; i++) fixture.table.put(`${i}`, i);
+    fixture.tables.enableRowCounts();
+    expect(fixture.checkpoint()).to.have.length(100);
+    expect(fixture.restart()).to.equal(100);
   });
 
   it('loads only the row count at startup if the table is large and all members support row counts', () => {
-    const subject = new Subject();
-    for (let i = 0; i < 5001; i++) subject.table.put(`${i}`, i);
-    subject.cut();
-    expect(subject.restart(), 'stored in the format of earlier releases').to.equal(5001);
-    subject.tables.enableRowCounts();
-    expect(subject.cut()).to.deep.equal(['#']);
-    expect(subject.restart()).to.equal(1);
-    expect(subject.table.size).to.equal(5001);
-    expect(subject.table.get('77')).to.equal(77);
+    const fixture = new TableFixture();
+    for (let i = 0; i < 5001; i++) fixture.table.put(`${i}`, i);
+    fixture.checkpoint();
+    expect(fixture.restart(), 'stored in the format of earlier releases').to.equal(5001);
+    fixture.tables.enableRowCounts();
+    expect(fixture.checkpoint()).to.deep.equal(['#']);
+    expect(fixture.restart()).to.equal(1);
+    expect(fixture.table.size).to.equal(5001);
+    expect(fixture.table.get('77')).to.equal(77);
   });
 
   it('reads the state store once for repeated lookups of a key, whether or not it exists', () => {
-    const subject = new Subject();
-    subject.table.put('a', 1);
-    subject.cut();
-    subject.store.reads = 0;
-    for (let i = 0; i < 10; i++) expect([subject.table.get('a'), subject.table.get('b')]).to.deep.equal([1, undefined]);
-    expect(subject.store.reads).to.equal(2);
+    const fixture = new TableFixture();
+    fixture.table.put('a', 1);
+    fixture.checkpoint();
+    fixture.store.reads = 0;
+    for (let i = 0; i < 10; i++) expect([fixture.table.get('a'), fixture.table.get('b')]).to.deep.equal([1, undefined]);
+    expect(fixture.store.reads).to.equal(2);
   });
 
   it('empties the read caches of all tables when they exceed their shared budget', () => {
     const budget = new ReadBudget(1000);
-    const [one, other] = [new Subject(), new Subject()];
-    for (const subject of [one, other]) {
-      subject.store = new Store(budget);
-      subject.restart();
-      for (let i = 0; i < 10; i++) subject.table.put(`${i}`, i);
-      subject.cut();
+    const [one, other] = [new TableFixture(), new TableFixture()];
+    for (const fixture of [one, other]) {
+      fixture.store = new CountingStore(budget);
+      fixture.restart();
+      for (let i = 0; i < 10; i++) fixture.table.put(`${i}`, i);
+      fixture.checkpoint();
     }
     one.table.get('0');
     for (let i = 0; i < 5; i++) other.table.get(`${i}`);
@@ -147,19 +147,19 @@ describe('paged table (rows kept in the state store)', () => {
   });
 
   it('does not rescan deleted rows when it is consumed from the front', () => {
-    const subject = new Subject();
-    const { table } = subject;
+    const fixture = new TableFixture();
+    const { table } = fixture;
     for (let i = 0; i < 200; i++) table.put(`${i}`, i);
-    subject.cut();
+    fixture.checkpoint();
     for (let first = table.first(); first !== undefined; first = table.first()) table.delete(first[0]);
-    expect(subject.store.scanned).to.be.at.most(2 * 200);
+    expect(fixture.store.scanned).to.be.at.most(2 * 200);
   });
 
   it('continues a scan after the last returned row, even if the table changed during the scan', () => {
-    const subject = new Subject();
-    const { table } = subject;
+    const fixture = new TableFixture();
+    const { table } = fixture;
     for (const key of ['a', 'b', 'c', 'd']) table.put(key, 1);
-    subject.cut();
+    fixture.checkpoint();
     const seen: string[] = [];
     for (const [key] of table.scan()) {
       seen.push(key);
@@ -182,32 +182,32 @@ describe('paged table (rows kept in the state store)', () => {
     );
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
-        const subject = new Subject();
+        const fixture = new TableFixture();
         const model = new Map<string, number>();
-        steps.forEach(([what, one], n) => {
+        steps.forEach(([action, one], n) => {
           const put = (name: string) => {
-            subject.table.put(name, n);
+            fixture.table.put(name, n);
             model.set(name, n);
           };
-          if (what === 'put') put(one);
-          else if (what === 'delete') expect(subject.table.delete(one)).to.equal(model.delete(one));
-          else if (what === 'count') subject.countRows();
-          else if (what === 'cut')
-            subject.cut(() => {
+          if (action === 'put') put(one);
+          else if (action === 'delete') expect(fixture.table.delete(one)).to.equal(model.delete(one));
+          else if (action === 'count') fixture.countRows();
+          else if (action === 'cut')
+            fixture.checkpoint(() => {
               put(one);
-              subject.table.delete('a');
+              fixture.table.delete('a');
               model.delete('a');
             });
           else {
-            subject.cut();
-            subject.restart();
+            fixture.checkpoint();
+            fixture.restart();
           }
           const rows = [...model].sort(([a], [b]) => compareStrings(a, b));
-          expect([...subject.table.scan()]).to.deep.equal(rows);
-          expect([...subject.table.scan('c', 'f')]).to.deep.equal(rows.filter(([a]) => a >= 'c' && a < 'f'));
-          expect(subject.table.first()).to.deep.equal(rows[0]);
-          expect(subject.table.size).to.equal(model.size);
-          expect(subject.table.get(one)).to.equal(model.get(one));
+          expect([...fixture.table.scan()]).to.deep.equal(rows);
+          expect([...fixture.table.scan('c', 'f')]).to.deep.equal(rows.filter(([a]) => a >= 'c' && a < 'f'));
+          expect(fixture.table.first()).to.deep.equal(rows[0]);
+          expect(fixture.table.size).to.equal(model.size);
+          expect(fixture.table.get(one)).to.equal(model.get(one));
         });
       }),
       { numRuns: 300 },

@@ -5,7 +5,7 @@ import type { KeysOptions } from '../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { exitCodeOf } from '../../tui/plain/exit-code.js';
 import { renderJson } from '../../tui/plain/render.js';
-import { type Asked, code, contextOf, FakeCluster, reply } from './terminal-fakes.js';
+import { createContext, FakeCluster, type RecordedRequest, runForErrorCode, runLine } from './terminal-fakes.js';
 
 describe('cache.keys', () => {
   /** s0 has the key a, and s1 fails with `failure`. s2 has c, and d, whose owner does not answer. */
@@ -45,23 +45,24 @@ describe('cache.keys', () => {
 });
 
 describe('CLI listings with unavailable shards or nodes', () => {
-  function queuesWithout(...lost: string[]) {
+  function contextWithoutShards(...unavailableShards: string[]) {
     const row = ['jobs', 1, 0, 0, 0, 0, 0, [1, 1, 1, 1, false]];
-    const page = ({ options }: Asked) => (lost.includes(options?.group ?? '') ? new ConcordError('NO_LEADER') : [row]);
+    const page = ({ options }: RecordedRequest) =>
+      unavailableShards.includes(options?.group ?? '') ? new ConcordError('NO_LEADER') : [row];
     const cluster = new FakeCluster({ 'queue.list': page });
     cluster.groups = ['c', 's0', 's1'];
-    return contextOf(cluster);
+    return createContext(cluster);
   }
 
   it('fails with NO_LEADER, not DEADLINE, if the shards have no leader', async () => {
     const cluster = new FakeCluster({ 'queue.list': new ConcordError('DEADLINE') });
-    expect(await code(contextOf(cluster), 'queues')).to.equal('DEADLINE');
+    expect(await runForErrorCode(createContext(cluster), 'queues')).to.equal('DEADLINE');
     cluster.leader = '';
-    expect(await code(contextOf(cluster), 'queues')).to.equal('NO_LEADER');
+    expect(await runForErrorCode(createContext(cluster), 'queues')).to.equal('NO_LEADER');
   });
 
   it('returns the available queues, names the unavailable shards and exits with 1', async () => {
-    const partial = await reply(queuesWithout('s1'), 'queues');
+    const partial = await runLine(contextWithoutShards('s1'), 'queues');
     expect(partial.result).to.have.length(1);
     expect(partial.notes?.[0]).to.contain('s1 is unavailable');
     expect(JSON.parse(renderJson(partial)).unavailable).to.deep.equal({ groups: ['s1'], nodes: [] });
@@ -69,12 +70,12 @@ describe('CLI listings with unavailable shards or nodes', () => {
   });
 
   it('fails if no shard is available', async () => {
-    expect(await code(queuesWithout('s0', 's1'), 'queues')).to.equal('NO_LEADER');
+    expect(await runForErrorCode(contextWithoutShards('s0', 's1'), 'queues')).to.equal('NO_LEADER');
   });
 
   it('names the nodes whose cache lines are missing', async () => {
-    const lines = ({ options }: Asked) => (options?.node === 'n2' ? new ConcordError('UNREACHABLE') : []);
-    const { unavailable } = await reply(contextOf(new FakeCluster({ lines })), 'lines');
+    const lines = ({ options }: RecordedRequest) => (options?.node === 'n2' ? new ConcordError('UNREACHABLE') : []);
+    const { unavailable } = await runLine(createContext(new FakeCluster({ lines })), 'lines');
     expect(unavailable).to.deep.equal({ groups: [], nodes: ['n2'] });
   });
 
@@ -83,7 +84,7 @@ describe('CLI listings with unavailable shards or nodes', () => {
     const cluster = Object.assign(new FakeCluster({ compare }), {
       leaderOf: (group = '') => (group === 'c' ? 'n1' : ''),
     });
-    const { unavailable } = await reply(contextOf(cluster), 'compare --timeout 1ms');
+    const { unavailable } = await runLine(createContext(cluster), 'compare --timeout 1ms');
     expect(unavailable).to.deep.equal({ groups: ['s0'], nodes: [] });
   });
 });

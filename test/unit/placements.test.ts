@@ -3,41 +3,41 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { planPlacements } from '../../node/shards/plan.js';
 import {
-  anyState,
-  type Change,
-  COPIES,
-  changes,
-  founded,
-  handovers,
-  loads,
-  moves,
-  NINE,
+  anyLayout,
+  anyNodes,
+  bootstrapLayout,
+  countLeaderChanges,
+  type MembershipChange,
+  membershipChanges,
+  NINE_NODES,
+  nodeLoads,
   plan,
-  type State,
-  someNodes,
+  REPLICA_COUNT,
+  replicaMoves,
+  type ShardLayout,
 } from './placed.js';
 
-const comeAndGo = fc.array(fc.constantFrom(...NINE), { maxLength: 12 });
-const runs = { numRuns: 30 };
+const anyToggledNodes = fc.array(fc.constantFrom(...NINE_NODES), { maxLength: 12 });
+const runOptions = { numRuns: 30 };
 
 /** What no node may have more of than 1.25 times the mean, rounded up. */
-function limit(all: number, nodes: readonly string[]): number {
-  return Math.ceil((1.25 * all) / nodes.length);
+function maxPerNode(total: number, nodes: readonly string[]): number {
+  return Math.ceil((1.25 * total) / nodes.length);
 }
 
 for (const shards of [1, 32, 64])
   describe(`placement plan for ${shards} shards`, () => {
-    const eachChange = (check: (change: Change) => void) =>
+    const forEachChange = (check: (change: MembershipChange) => void) =>
       fc.assert(
-        fc.property(someNodes, comeAndGo, (firstMembers, others) =>
-          changes(shards, firstMembers, others).forEach(check),
+        fc.property(anyNodes, anyToggledNodes, (initialMembers, otherNodes) =>
+          membershipChanges(shards, initialMembers, otherNodes).forEach(check),
         ),
-        runs,
+        runOptions,
       );
 
     it('gives each shard the requested replicas (at most one per node) and a leader among them, from any layout', () => {
       fc.assert(
-        fc.property(anyState(shards), someNodes, fc.integer({ min: 1, max: 5 }), (state, nodes, copies) => {
+        fc.property(anyLayout(shards), anyNodes, fc.integer({ min: 1, max: 5 }), (state, nodes, copies) => {
           const planned = planPlacements(state, nodes, copies);
           expect(planned).to.have.length(shards);
           for (const { replicas, leader } of planned) {
@@ -46,62 +46,62 @@ for (const shards of [1, 32, 64])
             expect(replicas).to.include(leader);
           }
         }),
-        runs,
+        runOptions,
       );
     });
 
     it('gives no node more than 1.25 times the mean of replicas or leaders, from any layout', () => {
       fc.assert(
-        fc.property(anyState(shards), someNodes, (state, nodes) => {
-          const { held, led } = loads(plan(state, nodes), nodes);
-          expect(Math.max(...held)).to.be.at.most(limit(shards * Math.min(COPIES, nodes.length), nodes));
-          expect(Math.max(...led)).to.be.at.most(limit(shards, nodes));
+        fc.property(anyLayout(shards), anyNodes, (state, nodes) => {
+          const { held, led } = nodeLoads(plan(state, nodes), nodes);
+          expect(Math.max(...held)).to.be.at.most(maxPerNode(shards * Math.min(REPLICA_COUNT, nodes.length), nodes));
+          expect(Math.max(...led)).to.be.at.most(maxPerNode(shards, nodes));
         }),
-        runs,
+        runOptions,
       );
     });
 
     it('keeps the replica counts of any two nodes within two of each other', () => {
-      eachChange(({ state, next }) => {
-        const { held } = loads(plan(state, next), next);
+      forEachChange(({ state, next }) => {
+        const { held } = nodeLoads(plan(state, next), next);
         expect(Math.max(...held) - Math.min(...held)).to.be.at.most(2);
       });
     });
 
     it('moves replicas only to a joining node, and no more than its share', () => {
-      eachChange(({ state, nodes, next, node }) => {
+      forEachChange(({ state, nodes, next, node }) => {
         if (next.length < nodes.length) return;
-        const moved = moves(state, plan(state, next));
+        const moved = replicaMoves(state, plan(state, next));
         expect(moved.filter((move) => move.node !== node)).to.deep.equal([]);
-        expect(moved.length).to.be.at.most(Math.ceil((shards * Math.min(COPIES, next.length)) / next.length));
+        expect(moved.length).to.be.at.most(Math.ceil((shards * Math.min(REPLICA_COUNT, next.length)) / next.length));
       });
     });
 
     it("moves only the lost node's replicas when a node leaves", () => {
-      eachChange(({ state, nodes, next }) => {
+      forEachChange(({ state, nodes, next }) => {
         if (next.length > nodes.length) return;
         const left = state.flatMap(({ replicas }) => replicas.filter((id) => next.includes(id)));
-        const missing = shards * Math.min(COPIES, next.length) - left.length;
-        expect(moves(state, plan(state, next))).to.have.length(missing);
+        const missing = shards * Math.min(REPLICA_COUNT, next.length) - left.length;
+        expect(replicaMoves(state, plan(state, next))).to.have.length(missing);
       });
     });
 
     it("changes no more leaders than a joining node's share, or than a lost node had", () => {
-      const names = [...NINE.slice(1), ...NINE];
-      for (const { state, nodes, next, node } of changes(shards, ['n1'], names)) {
+      const names = [...NINE_NODES.slice(1), ...NINE_NODES];
+      for (const { state, nodes, next, node } of membershipChanges(shards, ['n1'], names)) {
         const joins = next.length > nodes.length;
         const most = joins ? Math.ceil(shards / next.length) : state.filter(({ leader }) => leader === node).length;
-        expect(handovers(state, plan(state, next)), `${nodes} to ${next}`).to.be.at.most(most);
+        expect(countLeaderChanges(state, plan(state, next)), `${nodes} to ${next}`).to.be.at.most(most);
       }
     });
 
     it('only removes replicas after bootstrap, when every initial member hosts every shard', () => {
-      for (let count = 1; count <= NINE.length; count++) {
-        const nodes = NINE.slice(0, count);
-        const start = founded(shards, nodes);
+      for (let count = 1; count <= NINE_NODES.length; count++) {
+        const nodes = NINE_NODES.slice(0, count);
+        const start = bootstrapLayout(shards, nodes);
         const planned = plan(start, nodes);
-        expect(moves(start, planned)).to.deep.equal([]);
-        const { held } = loads(planned, nodes);
+        expect(replicaMoves(start, planned)).to.deep.equal([]);
+        const { held } = nodeLoads(planned, nodes);
         expect(Math.max(...held) - Math.min(...held)).to.be.at.most(1);
       }
     });
@@ -110,9 +110,9 @@ for (const shards of [1, 32, 64])
       // Of each shard nothing was done yet, or its new replicas were added, or the old ones are gone too.
       const progress = fc.array(fc.constantFrom('before', 'added', 'done'), { minLength: shards, maxLength: shards });
       fc.assert(
-        fc.property(anyState(shards), someNodes, progress, (state, nodes, steps) => {
+        fc.property(anyLayout(shards), anyNodes, progress, (state, nodes, steps) => {
           const planned = plan(state, nodes);
-          const between: State = state.map((before, shard) => {
+          const between: ShardLayout = state.map((before, shard) => {
             const after = planned[shard] ?? before;
             if (steps[shard] === 'before') return before;
             if (steps[shard] === 'done') return after;
@@ -120,7 +120,7 @@ for (const shards of [1, 32, 64])
           });
           expect(plan(between, nodes)).to.deep.equal(planned);
         }),
-        runs,
+        runOptions,
       );
     });
 
@@ -128,16 +128,16 @@ for (const shards of [1, 32, 64])
       const order = fc.infiniteStream(fc.nat());
       fc.assert(
         fc.property(
-          anyState(shards),
-          fc.array(someNodes, { minLength: 1, maxLength: 3 }),
+          anyLayout(shards),
+          fc.array(anyNodes, { minLength: 1, maxLength: 3 }),
           order,
-          (start, eras, picks) => {
+          (start, memberships, picks) => {
             let state = start;
-            for (const [era, nodes] of eras.entries()) {
-              const atOnce = moves(state, plan(state, nodes)).length;
+            for (const [phase, nodes] of memberships.entries()) {
+              const directMoves = replicaMoves(state, plan(state, nodes)).length;
               let moved = 0;
               // The last era comes to its end, the others are cut short.
-              for (let left = era === eras.length - 1 ? shards + 1 : 5; left > 0; left--) {
+              for (let left = phase === memberships.length - 1 ? shards + 1 : 5; left > 0; left--) {
                 const planned = plan(state, nodes);
                 const todo = planned.flatMap((placement, shard) =>
                   JSON.stringify(placement) === JSON.stringify(state[shard]) ? [] : [shard],
@@ -147,12 +147,12 @@ for (const shards of [1, 32, 64])
                 const after = state.map((placement, shard) =>
                   shard === next ? (planned[shard] ?? placement) : placement,
                 );
-                moved += moves(state, after).length;
+                moved += replicaMoves(state, after).length;
                 state = after;
               }
-              expect(moved + moves(state, plan(state, nodes)).length).to.equal(atOnce);
+              expect(moved + replicaMoves(state, plan(state, nodes)).length).to.equal(directMoves);
             }
-            expect(plan(state, eras.at(-1) ?? [])).to.deep.equal(state);
+            expect(plan(state, memberships.at(-1) ?? [])).to.deep.equal(state);
           },
         ),
         { numRuns: 5 },
@@ -161,37 +161,37 @@ for (const shards of [1, 32, 64])
 
     it('keeps the replicas of a node that is down, and adds none to it if there are enough other nodes', () => {
       fc.assert(
-        fc.property(anyState(shards), someNodes, fc.subarray(NINE), (state, nodes, down) => {
-          const planned = planPlacements(state, nodes, COPIES, down);
-          const isThere = (node: string) => nodes.includes(node) && !down.includes(node);
+        fc.property(anyLayout(shards), anyNodes, fc.subarray(NINE_NODES), (state, nodes, down) => {
+          const planned = planPlacements(state, nodes, REPLICA_COUNT, down);
+          const isAvailable = (node: string) => nodes.includes(node) && !down.includes(node);
           planned.forEach(({ replicas }, shard) => {
             const held = state[shard]?.replicas ?? [];
-            const others = nodes.filter((node) => isThere(node) || held.includes(node));
-            const waiting = replicas.filter((node) => !others.includes(node));
-            expect(waiting).to.have.length(Math.max(0, Math.min(COPIES, nodes.length) - others.length));
+            const otherNodes = nodes.filter((node) => isAvailable(node) || held.includes(node));
+            const waiting = replicas.filter((node) => !otherNodes.includes(node));
+            expect(waiting).to.have.length(Math.max(0, Math.min(REPLICA_COUNT, nodes.length) - otherNodes.length));
           });
           // Nor does anything change when nodes go down, or come back, once all is where it should be.
           const settled = plan(state, nodes);
-          expect(planPlacements(settled, nodes, COPIES, down)).to.deep.equal(settled);
+          expect(planPlacements(settled, nodes, REPLICA_COUNT, down)).to.deep.equal(settled);
         }),
-        runs,
+        runOptions,
       );
     });
 
     it('does not depend on the order of the node list', () => {
       fc.assert(
-        fc.property(anyState(shards), someNodes, (state, nodes) => {
+        fc.property(anyLayout(shards), anyNodes, (state, nodes) => {
           expect(plan(state, nodes)).to.deep.equal(plan(state, nodes.toSorted()));
         }),
-        runs,
+        runOptions,
       );
     });
   });
 
 describe('placement plan for 4 shards', () => {
   it('leaves no node without a replica while another has two', () => {
-    for (const { state, next } of changes(4, ['n1'], NINE.slice(1))) {
-      const { held } = loads(plan(state, next), next);
+    for (const { state, next } of membershipChanges(4, ['n1'], NINE_NODES.slice(1))) {
+      const { held } = nodeLoads(plan(state, next), next);
       expect(held).to.not.include(0);
     }
   });
@@ -200,7 +200,7 @@ describe('placement plan for 4 shards', () => {
     // 4, 2, 2, 2 and 2 replicas: two more than another are left where they are, but the most is 1.25 x 12 / 5, rounded up: 3.
     const state = ['abc', 'abd', 'ace', 'ade'].map((ids) => ({ replicas: [...ids], leader: null }));
     const nodes = ['a', 'b', 'c', 'd', 'e'];
-    expect(loads(state, nodes).held).to.deep.equal([4, 2, 2, 2, 2]);
-    expect(moves(state, plan(state, nodes))).to.have.length(1);
+    expect(nodeLoads(state, nodes).held).to.deep.equal([4, 2, 2, 2, 2]);
+    expect(replicaMoves(state, plan(state, nodes))).to.have.length(1);
   });
 });

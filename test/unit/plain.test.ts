@@ -11,10 +11,17 @@ import { renderJson, renderMetadata, renderText } from '../../tui/plain/render.j
 import { type LineModeOptions, runLines } from '../../tui/plain/run-lines.js';
 import { errorReply, successReply } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
-import { type Asked, bodyOf, contextOf, FakeCluster, statusBut, untilGivenUp } from './terminal-fakes.js';
+import {
+  bodyOf,
+  createContext,
+  FakeCluster,
+  type RecordedRequest,
+  statusWithout,
+  untilCancelled,
+} from './terminal-fakes.js';
 
 /** A stream that keeps what is written to it. */
-class Sink extends Writable {
+class StringSink extends Writable {
   text = '';
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {
     this.text += chunk.toString();
@@ -22,7 +29,7 @@ class Sink extends Writable {
   }
 }
 
-interface Run {
+interface LineModeResult {
   readonly code: number;
   readonly out: string;
   readonly notes: string;
@@ -32,10 +39,10 @@ interface Run {
 async function run(
   cluster: FakeCluster | ConcordError,
   lines: LineModeOptions['lines'],
-  more: Partial<LineModeOptions> = {},
-): Promise<Run> {
-  const out = new Sink();
-  const notes = new Sink();
+  overrides: Partial<LineModeOptions> = {},
+): Promise<LineModeResult> {
+  const out = new StringSink();
+  const notes = new StringSink();
   const code = await runLines({
     lines,
     out: new OutputWriter(out),
@@ -46,21 +53,21 @@ async function run(
     interactive: false,
     showsMetadata: false,
     isTty: false,
-    context: contextOf(cluster),
+    context: createContext(cluster),
     onInterrupt: () => () => {},
-    ...more,
+    ...overrides,
   });
   return { code, out: out.text, notes: notes.text };
 }
 
 /** A cluster whose queue is a list, for real. */
-function queueCluster(): FakeCluster {
+function createQueueCluster(): FakeCluster {
   const bodies: unknown[] = [];
   return new FakeCluster({
-    'queue.enqueue': (asked: Asked) => bodies.push(bodyOf(asked)),
+    'queue.enqueue': (request: RecordedRequest) => bodies.push(bodyOf(request)),
     'queue.dequeue': () => (bodies.length === 0 ? null : [1, encode(bodies.shift())]),
     'queue.size': () => bodies.length,
-    status: statusBut(),
+    status: statusWithout(),
   });
 }
 
@@ -88,9 +95,9 @@ describe('splitting a stream into lines', () => {
 
   it('decodes UTF-8, or UTF-16 with a byte order mark, and reports the position of invalid bytes', async () => {
     expect(await lines([Buffer.from('\uFEFFenqueue é\r\nsize\r\n', 'utf16le')])).to.deep.equal(['enqueue é', 'size']);
-    const [before, wrong, behind] = await lines(['a\nb', Buffer.from([0xe9]), '\nc']);
-    expect([before, behind]).to.deep.equal(['a', 'c']);
-    expect(wrong).to.be.instanceOf(TextDecodingError).and.to.include({ line: 2, column: 2 });
+    const [before, invalid, after] = await lines(['a\nb', Buffer.from([0xe9]), '\nc']);
+    expect([before, after]).to.deep.equal(['a', 'c']);
+    expect(invalid).to.be.instanceOf(TextDecodingError).and.to.include({ line: 2, column: 2 });
   });
 
   it('rejects with the error of the input stream', async () => {
@@ -127,8 +134,8 @@ describe('JSON rendering of a reply', () => {
 });
 
 describe('text rendering of a reply', () => {
-  const text = (word: Parameters<typeof renderText>[1], result: unknown) =>
-    renderText(successReply('', { result }, null), word);
+  const text = (command: Parameters<typeof renderText>[1], result: unknown) =>
+    renderText(successReply('', { result }, null), command);
 
   it('prints a value in the syntax that a user would type', () => {
     expect(text('dequeue', 5)).to.equal('5');
@@ -162,20 +169,20 @@ describe('text rendering of a reply', () => {
   it('prints an error and its hint on one line', () => {
     const reply = errorReply('x', new ConcordError('NO_LEADER', 'c has no leader.'), null);
     expect(renderText(reply, null)).to.match(/^error NO_LEADER: c has no leader\. Retry shortly/);
-    const asked = errorReply('sise', new ConcordError('UNKNOWN_WORD', 'did you mean size?'), null);
-    expect(renderText(asked, null)).to.match(/^error UNKNOWN_WORD: did you mean size\? Run/);
+    const request = errorReply('sise', new ConcordError('UNKNOWN_WORD', 'did you mean size?'), null);
+    expect(renderText(request, null)).to.match(/^error UNKNOWN_WORD: did you mean size\? Run/);
   });
 
   it('never prints terminal control characters from a value', () => {
-    const evil = '\u001b[2J\u202e';
-    const reply = errorReply('x', new ConcordError('INVALID', evil), null);
-    for (const shown of [
-      text('dequeue', evil),
-      text('dequeue', { a: evil }),
-      text('nodes', [{ id: evil }]),
+    const controlSequence = '\u001b[2J\u202e';
+    const reply = errorReply('x', new ConcordError('INVALID', controlSequence), null);
+    for (const rendered of [
+      text('dequeue', controlSequence),
+      text('dequeue', { a: controlSequence }),
+      text('nodes', [{ id: controlSequence }]),
       renderText(reply, null),
     ])
-      expect(shown).not.to.contain('\u001b').and.not.to.contain('\u202e');
+      expect(rendered).not.to.contain('\u001b').and.not.to.contain('\u202e');
   });
 
   it('prints the response metadata: node, Raft group, term, index and latency', () => {
@@ -209,7 +216,9 @@ describe('exit code', () => {
 
 describe('line mode', () => {
   it('replies to the commands in order, with one JSON object per line', async () => {
-    const { out, notes, code } = await run(queueCluster(), ['enqueue(5)', 'enqueue(7)', 'dequeue'], { json: true });
+    const { out, notes, code } = await run(createQueueCluster(), ['enqueue(5)', 'enqueue(7)', 'dequeue'], {
+      json: true,
+    });
     const replies = out
       .trimEnd()
       .split('\n')
@@ -224,43 +233,43 @@ describe('line mode', () => {
   });
 
   it('starts a command only after the previous one has finished', async () => {
-    let under = 0;
+    let running = 0;
     const cluster = new FakeCluster({
       'queue.size': async () => {
-        expect(++under).to.equal(1);
+        expect(++running).to.equal(1);
         await new Promise(setImmediate);
-        return --under;
+        return --running;
       },
     });
     expect(await run(cluster, ['size', 'size', 'size'])).to.deep.include({ out: '0\n0\n0\n' });
   });
 
   it('skips empty lines and comments', async () => {
-    expect(await run(queueCluster(), ['', '# enqueue 5', '  ', 'size'])).to.deep.include({ out: '0\n', code: 0 });
+    expect(await run(createQueueCluster(), ['', '# enqueue 5', '  ', 'size'])).to.deep.include({ out: '0\n', code: 0 });
   });
 
   it('prints only the unescaped value for a command with --raw', async () => {
-    const cluster = queueCluster();
-    const give = async (value: string, line = 'dequeue --raw') => {
+    const cluster = createQueueCluster();
+    const roundTrip = async (value: string, line = 'dequeue --raw') => {
       const { out, notes, code } = await run(cluster, [`enqueue ${value} --json`, line]);
       return [out.split('\n').slice(1).join('\n'), notes, code];
     };
-    expect(await give('"two words"')).to.deep.equal(['two words\n', '', 0]);
-    expect(await give('"\\u001b[2J\\ttab\\nline"')).to.deep.equal(['\u001b[2J\ttab\nline\n', '', 0]);
-    expect(await give('hex:6869')).to.deep.equal(['hi', '', 0]);
-    expect(await give('{a: 1}')).to.deep.equal(['{"a":1}\n', '', 0]);
+    expect(await roundTrip('"two words"')).to.deep.equal(['two words\n', '', 0]);
+    expect(await roundTrip('"\\u001b[2J\\ttab\\nline"')).to.deep.equal(['\u001b[2J\ttab\nline\n', '', 0]);
+    expect(await roundTrip('hex:6869')).to.deep.equal(['hi', '', 0]);
+    expect(await roundTrip('{a: 1}')).to.deep.equal(['{"a":1}\n', '', 0]);
     expect(await run(cluster, ['dequeue --raw'])).to.deep.equal({ out: '', notes: '', code: EXIT.failed });
     expect(await run(cluster, ['dequeue --raw --json'])).to.deep.include({ code: EXIT.usage });
     expect(await run(cluster, ['dequeue --raw'], { json: true })).to.deep.include({ code: EXIT.usage });
   });
 
   it('prints raw values for every line with the global raw option, and other replies unchanged', async () => {
-    const { out, code } = await run(queueCluster(), ['enqueue "two words"', 'dequeue'], { raw: true });
+    const { out, code } = await run(createQueueCluster(), ['enqueue "two words"', 'dequeue'], { raw: true });
     expect({ out, code }).to.deep.equal({ out: 'queue default  id 1\ntwo words\n', code: 0 });
   });
 
   it('escapes control characters and binary in raw output to a terminal', async () => {
-    const cluster = queueCluster();
+    const cluster = createQueueCluster();
     const { out } = await run(
       cluster,
       ['enqueue "\\u001b[2J\\nb" --json', 'enqueue hex:00ff --json', 'dequeue --raw', 'dequeue --raw'],
@@ -270,7 +279,7 @@ describe('line mode', () => {
   });
 
   it('prints a note if a number is stored differently from how it was typed', async () => {
-    const { out, notes } = await run(queueCluster(), ['enqueue 3.10', 'enqueue 72225e2', 'dequeue', 'dequeue']);
+    const { out, notes } = await run(createQueueCluster(), ['enqueue 3.10', 'enqueue 72225e2', 'dequeue', 'dequeue']);
     expect(out.split('\n').slice(2)).to.deep.equal(['3.1', '"72225e2"', '']);
     expect(notes).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
   });
@@ -278,21 +287,24 @@ describe('line mode', () => {
   it('truncates long bodies only for peek on a terminal, and never for consumed messages', async () => {
     const body = encode(`${'x'.repeat(300)} THE END`);
     const cluster = new FakeCluster({
-      'queue.peek': ({ argument }: Asked) =>
+      'queue.peek': ({ argument }: RecordedRequest) =>
         (argument as number[])[2] === 0 ? [[1, 'ready', body, 0, 0, 0, '', 4]] : [],
       'queue.consume': [[1, body, 1, 0]],
     });
-    const isWhole = async (line: string, isTty: boolean) =>
+    const isUntruncated = async (line: string, isTty: boolean) =>
       (await run(cluster, [line], { isTty })).out.includes('THE END');
-    expect([await isWhole('peek jobs', true), await isWhole('peek jobs', false)]).to.deep.equal([false, true]);
+    expect([await isUntruncated('peek jobs', true), await isUntruncated('peek jobs', false)]).to.deep.equal([
+      false,
+      true,
+    ]);
     expect([
-      await isWhole('consume jobs --auto-ack', true),
-      await isWhole('consume jobs --auto-ack', false),
+      await isUntruncated('consume jobs --auto-ack', true),
+      await isUntruncated('consume jobs --auto-ack', false),
     ]).to.deep.equal([true, true]);
   });
 
   it('continues after a failure, and exits with the code of the worst failure', async () => {
-    const { out, notes, code } = await run(queueCluster(), ['size', 'size @n9', 'nonsense', 'size']);
+    const { out, notes, code } = await run(createQueueCluster(), ['size', 'size @n9', 'nonsense', 'size']);
     expect(out, 'only the results').to.equal('0\n0\n');
     expect(notes.split('\n').map((line) => line.split(':')[0])).to.deep.equal([
       'error UNKNOWN_NODE',
@@ -303,18 +315,20 @@ describe('line mode', () => {
   });
 
   it('stops at the first failure with stopOnError', async () => {
-    const { out, code } = await run(queueCluster(), ['size', 'size @n9', 'size'], { stopOnError: true });
+    const { out, code } = await run(createQueueCluster(), ['size', 'size @n9', 'size'], { stopOnError: true });
     expect(out).to.equal('0\n');
     expect(code).to.equal(EXIT.failed);
   });
 
   it('stops reading input at the exit command', async () => {
-    expect(await run(queueCluster(), ['size', '-1', 'size'])).to.deep.include({ out: '0\n', code: 0 });
-    expect((await run(queueCluster(), ['exit', 'size'], { json: true })).out.trimEnd().split('\n')).to.have.length(1);
+    expect(await run(createQueueCluster(), ['size', '-1', 'size'])).to.deep.include({ out: '0\n', code: 0 });
+    expect(
+      (await run(createQueueCluster(), ['exit', 'size'], { json: true })).out.trimEnd().split('\n'),
+    ).to.have.length(1);
   });
 
   it('replies in JSON to a single command with --json', async () => {
-    const { out } = await run(queueCluster(), ['size', 'size --json']);
+    const { out } = await run(createQueueCluster(), ['size', 'size --json']);
     expect(out.split('\n')[1]).to.match(/^{"command":"size --json","ok":true,"result":0,/);
   });
 
@@ -329,17 +343,17 @@ describe('line mode', () => {
   });
 
   it('cancels the running command and exits on an interrupt', async () => {
-    let press = () => {};
+    let interrupt = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
-      'queue.dequeue': (asked: Asked) => {
-        setImmediate(() => press());
-        return untilGivenUp(asked);
+      'queue.dequeue': (request: RecordedRequest) => {
+        setImmediate(() => interrupt());
+        return untilCancelled(request);
       },
     });
     const { notes, code } = await run(cluster, ['dequeue --wait 1h', 'size'], {
       onInterrupt: (listener) => {
-        press = listener;
+        interrupt = listener;
         return () => {};
       },
     });
@@ -348,33 +362,33 @@ describe('line mode', () => {
   });
 
   it('exits on an interrupt while waiting for input', async () => {
-    let press = () => {};
-    const never = new PassThrough();
-    const running = run(queueCluster(), splitLines(never, 100), {
+    let interrupt = () => {};
+    const idleInput = new PassThrough();
+    const running = run(createQueueCluster(), splitLines(idleInput, 100), {
       onInterrupt: (listener) => {
-        press = listener;
+        interrupt = listener;
         return () => {};
       },
     });
-    never.write('size\n');
-    setImmediate(() => press());
+    idleInput.write('size\n');
+    setImmediate(() => interrupt());
     expect(await running).to.include({ code: EXIT.interrupted });
   });
 
   it('continues after an interrupted command if interactive, and prints prompts to the notes stream', async () => {
-    let press = () => {};
+    let interrupt = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
-      'queue.dequeue': (asked: Asked) => {
-        setImmediate(() => press());
-        return untilGivenUp(asked);
+      'queue.dequeue': (request: RecordedRequest) => {
+        setImmediate(() => interrupt());
+        return untilCancelled(request);
       },
     });
     const { out, notes, code } = await run(cluster, ['dequeue --wait 1h', 'size'], {
       interactive: true,
       showsMetadata: true,
       onInterrupt: (listener) => {
-        press = listener;
+        interrupt = listener;
         return () => {};
       },
     });
@@ -384,31 +398,31 @@ describe('line mode', () => {
   });
 
   it('exits without an error if the output pipe is closed', async () => {
-    const { out, cluster } = await runInto('EPIPE');
+    const { out, cluster } = await runWithFailingOutput('EPIPE');
     expect(out.failedWrite).to.equal(null);
-    expect(cluster.asked).to.have.length(1);
+    expect(cluster.requests).to.have.length(1);
   });
 
   it('runs no more commands after a write error, and keeps the unwritten output', async () => {
-    const { out, cluster } = await runInto('ENOSPC');
+    const { out, cluster } = await runWithFailingOutput('ENOSPC');
     expect(out.failedWrite).to.deep.include({ text: '0\n' });
-    expect(cluster.asked).to.have.length(1);
+    expect(cluster.requests).to.have.length(1);
   });
 
   /** Runs three commands whose replies end in an error of that code. */
-  async function runInto(code: string): Promise<{ out: OutputWriter; cluster: FakeCluster }> {
+  async function runWithFailingOutput(code: string): Promise<{ out: OutputWriter; cluster: FakeCluster }> {
     const failing = new Writable({
       write: (_chunk, _encoding, done) => done(Object.assign(new Error(code), { code })),
     });
     const out = new OutputWriter(failing);
-    const cluster = queueCluster();
+    const cluster = createQueueCluster();
     expect(await run(cluster, ['size', 'size', 'size'], { out })).to.include({ code: 0, notes: '' });
     return { out, cluster };
   }
 
   it('reports an error if the input cannot be read', async () => {
     const broken = new PassThrough();
-    const running = run(queueCluster(), splitLines(broken, 100));
+    const running = run(createQueueCluster(), splitLines(broken, 100));
     broken.destroy(new Error('EIO'));
     expect(await running).to.deep.equal({ code: EXIT.failed, out: '', notes: 'cannot read the input: EIO\n' });
   });

@@ -1,18 +1,18 @@
 /** Histories that certainly are linearizable: clients call, an atomic object acts in between, clients return. */
 import fc from 'fast-check';
 import { type HistoryOperation, HistoryRecorder, type OperationHandle } from '../simulation/history/history.js';
-import type { Atomic } from './atomic-objects.js';
+import type { SequentialSpec } from './atomic-objects.js';
 
 /** What becomes of a call: it acts once; and its answer comes, is lost before or after that; or it never acts. */
-type Fate = 'answered' | 'lost' | 'late' | 'never' | 'refused';
+type CallOutcome = 'answered' | 'lost' | 'late' | 'never' | 'refused';
 
 /** One thing that happens in a play: a client goes one step further, or a command given up long ago acts after all. */
-export interface Move<I> {
+export interface HistoryStep<I> {
   /** Of the client, or past the last for a command that was given up. */
   readonly who: number;
   /** What it asks for if it has nothing under way. */
   readonly input: I;
-  readonly fate: Fate;
+  readonly fate: CallOutcome;
   /** Milliseconds that pass before. */
   readonly ms: number;
   /** Chooses among several outcomes. */
@@ -20,7 +20,7 @@ export interface Move<I> {
 }
 
 /** Who has how many chances of what. */
-export interface PlayOptions {
+export interface HistoryOptions {
   readonly clients: number;
   readonly moves_min: number;
   readonly moves_max: number;
@@ -29,64 +29,67 @@ export interface PlayOptions {
 }
 
 /** Random moves with these inputs. */
-export function moves<I>(input: fc.Arbitrary<I>, options: PlayOptions): fc.Arbitrary<readonly Move<I>[]> {
+export function anyHistorySteps<I>(
+  input: fc.Arbitrary<I>,
+  options: HistoryOptions,
+): fc.Arbitrary<readonly HistoryStep<I>[]> {
   const { clients, moves_min, moves_max, trouble } = options;
   const fate = fc.oneof(
-    { arbitrary: fc.constant<Fate>('answered'), weight: 100 - trouble },
-    { arbitrary: fc.constantFrom<Fate>('lost', 'late', 'never', 'refused'), weight: trouble },
+    { arbitrary: fc.constant<CallOutcome>('answered'), weight: 100 - trouble },
+    { arbitrary: fc.constantFrom<CallOutcome>('lost', 'late', 'never', 'refused'), weight: trouble },
   );
-  const move = fc.record({ who: fc.nat(clients), input, fate, ms: fc.nat(1), pick: fc.nat(3) });
-  return fc.array(move, { minLength: moves_min, maxLength: moves_max, size: 'max' });
+  const step = fc.record({ who: fc.nat(clients), input, fate, ms: fc.nat(1), pick: fc.nat(3) });
+  return fc.array(step, { minLength: moves_min, maxLength: moves_max, size: 'max' });
 }
 
-interface Call<I, O> {
+interface PendingCall<I, O> {
   readonly handle: OperationHandle;
   readonly input: I;
-  readonly fate: Fate;
+  readonly fate: CallOutcome;
   output: O | undefined;
-  acted: boolean;
+  hasTakenEffect: boolean;
 }
 
 /** Plays the moves. `inputOf` makes the input of the n-th call of what its client is to ask for, and knows the answers so far. */
-export function played<S, I, J, O>(
-  object: Atomic<S, J, O>,
-  play: readonly Move<I>[],
+export function generateHistory<S, I, J, O>(
+  object: SequentialSpec<S, J, O>,
+  steps: readonly HistoryStep<I>[],
   clients: number,
-  inputOf: (input: I, n: number, answers: readonly O[]) => J,
+  inputOf: (input: I, n: number, responses: readonly O[]) => J,
 ): readonly HistoryOperation<J, O>[] {
   const recorder = new HistoryRecorder<J, O>();
-  const busy = new Map<number, Call<J, O>>();
-  const givenUp: Call<J, O>[] = [];
-  const answers: O[] = [];
+  const busy = new Map<number, PendingCall<J, O>>();
+  const abandoned: PendingCall<J, O>[] = [];
+  const responses: O[] = [];
   let { init: state } = object;
   let now = 0;
-  const act = (call: Call<J, O>, pick: number) => {
+  const takeEffect = (call: PendingCall<J, O>, pick: number) => {
     const outcomes = object.run(state, call.input);
     const outcome = outcomes[pick % outcomes.length];
     if (outcome !== undefined) [state, call.output] = outcome;
-    call.acted = true;
+    call.hasTakenEffect = true;
   };
-  const end = (who: number, call: Call<J, O>) => {
-    busy.delete(who);
+  const end = (client: number, call: PendingCall<J, O>) => {
+    busy.delete(client);
     if (call.fate === 'refused') recorder.rejected(call.handle, now);
     else if (call.fate === 'answered' && call.output !== undefined) {
       recorder.ok(call.handle, call.output, now);
-      answers.push(call.output);
+      responses.push(call.output);
     } else recorder.unknown(call.handle);
-    if (call.fate === 'late') givenUp.push(call);
+    if (call.fate === 'late') abandoned.push(call);
   };
-  for (const { who, input, fate, ms, pick } of play) {
+  for (const { who: client, input, fate, ms, pick } of steps) {
     now += ms;
-    const call = busy.get(who);
-    if (who >= clients) {
-      const late = givenUp.splice(pick % Math.max(1, givenUp.length), 1)[0];
-      if (late !== undefined) act(late, pick);
+    const call = busy.get(client);
+    if (client >= clients) {
+      const late = abandoned.splice(pick % Math.max(1, abandoned.length), 1)[0];
+      if (late !== undefined) takeEffect(late, pick);
     } else if (call === undefined) {
-      const asked = inputOf(input, recorder.size, answers);
-      const handle = recorder.call(`c${who}`, 'it', asked, now);
-      busy.set(who, { handle, input: asked, fate, output: undefined, acted: false });
-    } else if (!call.acted && (call.fate === 'answered' || call.fate === 'lost')) act(call, pick);
-    else end(who, call);
+      const callInput = inputOf(input, recorder.size, responses);
+      const handle = recorder.call(`c${client}`, 'it', callInput, now);
+      busy.set(client, { handle, input: callInput, fate, output: undefined, hasTakenEffect: false });
+    } else if (!call.hasTakenEffect && (call.fate === 'answered' || call.fate === 'lost')) takeEffect(call, pick);
+    else end(client, call);
   }
   return recorder.history();
 }

@@ -7,12 +7,12 @@ import { describePortOwner, findPortOwner, type PortOwner } from '../../tui/clus
 import { frameMessage } from '../integration/raw-client.js';
 import { welcome } from './greetings.js';
 
-const MODULE = new URL('../../tui/cluster/port-owner.js', import.meta.url).href;
+const MODULE_URL = new URL('../../tui/cluster/port-owner.js', import.meta.url).href;
 
 /** A program that listens, and says who has its port, as the system in its argument tells it. */
-const LISTENER = `
+const LISTENER_SCRIPT = `
   Object.defineProperty(process, 'platform', { value: process.argv[1] });
-  const { portOwner } = await import('${MODULE}');
+  const { portOwner } = await import('${MODULE_URL}');
   const server = require('node:net').createServer((socket) => socket.destroy()).listen(0, '127.0.0.1', async () => {
     console.log(process.pid === (await portOwner('127.0.0.1:' + server.address().port)).pid);
     process.exit();
@@ -47,7 +47,7 @@ describe('identifying the owner of a port', () => {
     }
     for (const platform of ['linux', 'darwin'])
       expect(
-        execFileSync(process.execPath, ['-e', `(async () => {${LISTENER}})()`, platform], { encoding: 'utf8' }),
+        execFileSync(process.execPath, ['-e', `(async () => {${LISTENER_SCRIPT}})()`, platform], { encoding: 'utf8' }),
       ).to.equal('true\n');
   });
 

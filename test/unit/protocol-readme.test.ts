@@ -13,20 +13,27 @@ import { mergeDeclarations } from '../../protocol/services/services.js';
 import { shardGroupName, shardOf } from '../../protocol/shards.js';
 import { decodeMessage } from '../../protocol/wire.js';
 import { projectRoot } from '../mutations/source.js';
-import { exampleIn, messageExamples, type PartName, part, readNotation, renew } from './wire-page.js';
+import {
+  extractExample,
+  generatedSection,
+  messageExamples,
+  parseNotation,
+  regenerateSections,
+  type WireSectionName,
+} from './wire-page.js';
 
-const GUIDE_PARTS = ['shards'] as const;
-const REFERENCE_PARTS = ['envelope', 'operations', 'messages', 'limits'] as const;
+const GUIDE_SECTIONS = ['shards'] as const;
+const REFERENCE_SECTIONS = ['envelope', 'operations', 'messages', 'limits'] as const;
 
 /** Reads a page. With UPDATE=1, regenerates its parts first. */
-function readPage(path: string, parts: readonly PartName[]): string {
+function readPage(path: string, sections: readonly WireSectionName[]): string {
   const file = join(projectRoot(), path);
-  if (process.env['UPDATE'] === '1') writeFileSync(file, renew(readFileSync(file, 'utf8'), parts));
+  if (process.env['UPDATE'] === '1') writeFileSync(file, regenerateSections(readFileSync(file, 'utf8'), sections));
   return readFileSync(file, 'utf8');
 }
 
 /** The bodies of the frames in `bytes`. */
-function bodiesIn(bytes: Buffer): Buffer[] {
+function decodeFrameBodies(bytes: Buffer): Buffer[] {
   const bodies: Buffer[] = [];
   const fault = new FrameDecoder(LIMITS.frame_bytes_max).push(bytes, (body) => bodies.push(body));
   expect(fault).to.equal(null);
@@ -38,38 +45,38 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   let reference: string;
 
   before(() => {
-    guide = readPage('protocol/README.md', GUIDE_PARTS);
-    reference = readPage('protocol/docs/reference.md', REFERENCE_PARTS);
+    guide = readPage('protocol/README.md', GUIDE_SECTIONS);
+    reference = readPage('protocol/docs/reference.md', REFERENCE_SECTIONS);
   });
 
   it('contains generated tables and examples that match the code', () => {
-    expect(guide).to.equal(renew(guide, GUIDE_PARTS));
-    expect(reference).to.equal(renew(reference, REFERENCE_PARTS));
+    expect(guide).to.equal(regenerateSections(guide, GUIDE_SECTIONS));
+    expect(reference).to.equal(regenerateSections(reference, REFERENCE_SECTIONS));
   });
 
   it('has no TODO or empty table cell in the reference', () => {
     expect(reference).to.not.include('TODO');
-    for (const name of REFERENCE_PARTS)
-      for (const line of part(reference, name).split('\n'))
+    for (const name of REFERENCE_SECTIONS)
+      for (const line of generatedSection(reference, name).split('\n'))
         if (line.startsWith('|')) expect(line, name).to.not.match(/\|\s*\|/);
   });
 
   it('lists exactly the messages, operations and limits in the code', () => {
     const names = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]);
-    expect(names(part(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
-    for (const [name, catalogue] of Object.entries({
+    expect(names(generatedSection(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
+    for (const [name, registry] of Object.entries({
       operations: OPERATIONS,
       limits: { ...LIMITS, ...mergeDeclarations('limits') },
     }))
-      expect(names(part(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(catalogue));
+      expect(names(generatedSection(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(registry));
   });
 
   for (const kind of Object.keys(MESSAGES))
     it(`has an example of the ${kind} message whose array and bytes convert to each other`, () => {
       const example = messageExamples(reference).get(kind);
       expect(example?.array, 'an example').to.not.equal(undefined);
-      const array = readNotation(example?.array ?? '');
-      const bodies = bodiesIn(Buffer.from(example?.hex ?? '', 'hex'));
+      const array = parseNotation(example?.array ?? '');
+      const bodies = decodeFrameBodies(Buffer.from(example?.hex ?? '', 'hex'));
       expect(bodies).to.have.length(1);
       const message = decodeMessage(bodies[0] ?? Buffer.alloc(0));
       expect(message.kind).to.equal(kind);
@@ -78,14 +85,14 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     });
 
   it('has a valid envelope example, which the command example contains', () => {
-    const example = exampleIn(part(reference, 'envelope'));
+    const example = extractExample(generatedSection(reference, 'envelope'));
     const bytes = Buffer.from(example.hex, 'hex');
-    expect(decode(bytes)).to.deep.equal(readNotation(example.array));
+    expect(decode(bytes)).to.deep.equal(parseNotation(example.array));
     const { operation, body } = decodeEnvelope(bytes);
     expect(findOperation(operation)?.name).to.equal('queue.enqueue');
     expect(OPERATIONS['queue.enqueue'].argument.check(decode(body))).to.deep.equal([encode('hi')]);
     const command = messageFromArray(
-      readNotation(messageExamples(reference).get('command')?.array ?? ''),
+      parseNotation(messageExamples(reference).get('command')?.array ?? ''),
     ) as MessageOf<'command'>;
     expect(command.envelope.toString('hex')).to.equal(example.hex);
   });
@@ -100,14 +107,19 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
         before = text;
         text = text.replace(/(?:bin|envelope) of (?:"[^"]*"|\d+|nil|\[(?:[^[\]]|\[\d*\])*\])/, "h''");
       }
-      expect(messageToArray(messageFromArray(readNotation(text))), line).to.deep.equal(readNotation(text));
+      expect(messageToArray(messageFromArray(parseNotation(text))), line).to.deep.equal(parseNotation(text));
     }
   });
 
   it('names the correct shards for the example queues', () => {
-    const [, ...said] = /With 32 shards, `(\w+)` is in `(s\d+)` and `(\w+)` is in `(s\d+)`/.exec(guide) ?? [];
-    const [one = '', , other = ''] = said;
-    expect(said).to.deep.equal([one, shardGroupName(shardOf(one, 32)), other, shardGroupName(shardOf(other, 32))]);
+    const [, ...stated] = /With 32 shards, `(\w+)` is in `(s\d+)` and `(\w+)` is in `(s\d+)`/.exec(guide) ?? [];
+    const [first = '', , second = ''] = stated;
+    expect(stated).to.deep.equal([
+      first,
+      shardGroupName(shardOf(first, 32)),
+      second,
+      shardGroupName(shardOf(second, 32)),
+    ]);
   });
 
   it('mentions only error codes, messages and operations that exist', () => {

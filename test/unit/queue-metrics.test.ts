@@ -19,7 +19,7 @@ describe('selection of queues for per-queue metrics', () => {
     for (const [name, size] of Object.entries(sizes))
       for (let i = 0; i < size; i++) shard.getOrCreate(name).append(++id, Buffer.from('x'));
   }
-  function choose(now = 0, shards = [shard]) {
+  function updateSelection(now = 0, shards = [shard]) {
     const { queues, omitted } = selection.update(new Set(shards), now);
     return [queues.map(({ name }) => name).join(), omitted];
   }
@@ -31,23 +31,23 @@ describe('selection of queues for per-queue metrics', () => {
 
   it('initially selects the largest queues, and counts the omitted ones', () => {
     fill({ a: 1, b: 1, c: 3, d: 1, e: 1, f: 2, g: 2 });
-    expect(choose()).to.deep.equal(['c,f', 5]);
+    expect(updateSelection()).to.deep.equal(['c,f', 5]);
   });
 
   it('keeps the selection when an unselected queue grows', () => {
     fill({ a: 1, b: 1 });
-    choose();
+    updateSelection();
     fill({ c: 9 });
-    expect(choose()).to.deep.equal(['a,b', 1]);
+    expect(updateSelection()).to.deep.equal(['a,b', 1]);
   });
 
   it('keeps an empty queue for the retention period, then replaces it with another queue', () => {
     fill({ a: 1, b: 1, c: 1 });
-    choose();
-    const spot = shard.getOrCreate('a').find(id - 2);
-    if (spot !== undefined) shard.getOrCreate('a').removeAt(spot);
-    expect(choose(EMPTY_RETENTION_MS - 1)).to.deep.equal(['a,b', 1]);
-    expect(choose(EMPTY_RETENTION_MS)).to.deep.equal(['b,c', 0]);
+    updateSelection();
+    const location = shard.getOrCreate('a').find(id - 2);
+    if (location !== undefined) shard.getOrCreate('a').removeAt(location);
+    expect(updateSelection(EMPTY_RETENTION_MS - 1)).to.deep.equal(['a,b', 1]);
+    expect(updateSelection(EMPTY_RETENTION_MS)).to.deep.equal(['b,c', 0]);
   });
 });
 
@@ -76,8 +76,8 @@ describe('per-queue metrics', () => {
     const isPublic = (flags: string) =>
       readConfig(`--id n1 --data /d --listen 127.0.0.1:1 --peers n1=127.0.0.1:1 ${flags}`.split(' '), '1')
         .public_queue_metrics;
-    const certified = '--http 127.0.0.1:2 --cert /c --key /k --ca /a';
-    const cases = ['--http 127.0.0.1:2', '--http 0.0.0.0:2', certified, `${certified} --public-queue-metrics`];
+    const tlsFlags = '--http 127.0.0.1:2 --cert /c --key /k --ca /a';
+    const cases = ['--http 127.0.0.1:2', '--http 0.0.0.0:2', tlsFlags, `${tlsFlags} --public-queue-metrics`];
     expect(cases.map(isPublic)).to.deep.equal([true, false, false, true]);
   });
 

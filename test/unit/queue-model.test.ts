@@ -8,7 +8,7 @@ import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limit
 import { QueueService } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/operations.js';
-import { answer, bodyOf } from './replica.js';
+import { encodeArgument, responseOf } from './replica.js';
 
 describe('queues of a shard under random operations', () => {
   type Step =
@@ -42,7 +42,7 @@ describe('queues of a shard under random operations', () => {
         weight: 1,
         arbitrary: fc
           .tuple(session, fc.constantFrom('stuff' as const, 'free' as const))
-          .map(([of, what]): Step => ({ do: what, session: of })),
+          .map(([of, value]): Step => ({ do: value, session: of })),
       },
     ),
     { maxLength: 150, size: 'max' },
@@ -58,36 +58,36 @@ describe('queues of a shard under random operations', () => {
     full_queues_max: 2,
   };
 
-  interface Waiting {
+  interface Waiter {
     readonly session: number;
     readonly lane: number;
     readonly deadline: number;
   }
 
   /** The plainest queue there can be: two lists. Its answers are those that the real one has to give. */
-  class Model {
+  class QueueModel {
     next = 1;
     messages: { id: number; body: Buffer }[] = [];
-    line: Waiting[] = [];
+    waiters: Waiter[] = [];
 
     get bytes(): number {
       return this.messages.reduce((sum, { body }) => sum + body.length, 0);
     }
 
     enqueue(
-      others: Models,
+      others: ShardModel,
       body: Buffer,
       hasRoom: (session: number) => boolean,
-      settle: (lane: number, what: unknown) => void,
+      settle: (lane: number, value: unknown) => void,
     ): unknown {
       if (body.length > limits.body_bytes_max) return 'TOO_BIG';
       if (this.messages.length >= limits.messages_max) return 'QUEUE_FULL';
       if (this.bytes + body.length > limits.bytes_max) return 'QUEUE_FULL';
       if (others.sum(({ messages }) => messages.length) >= 2 * limits.messages_max) return 'QUEUE_FULL';
       if (others.sum(({ bytes }) => bytes) + body.length > 2 * limits.bytes_max) return 'QUEUE_FULL';
-      if (this.isNothing && others.isFull) return 'QUEUE_LIMIT';
+      if (this.isUnused && others.isFull) return 'QUEUE_LIMIT';
       const id = this.next++;
-      for (let first = this.line.shift(); first !== undefined; first = this.line.shift()) {
+      for (let first = this.waiters.shift(); first !== undefined; first = this.waiters.shift()) {
         if (hasRoom(first.session)) {
           settle(first.lane, [id, body]);
           return id;
@@ -98,46 +98,46 @@ describe('queues of a shard under random operations', () => {
       return id;
     }
 
-    dequeue(others: Models, of: number, lane: number, wait_ms: number, time: number): unknown {
+    dequeue(others: ShardModel, of: number, lane: number, wait_ms: number, time: number): unknown {
       const first = this.messages.shift();
       if (first !== undefined) return [first.id, first.body];
       if (wait_ms === 0) return null;
-      if (this.line.length >= limits.waiters_max) return 'WAIT_LIMIT';
-      if (others.sum(({ line }) => line.length) >= 2 * limits.waiters_max) return 'WAIT_LIMIT';
-      if (this.isNothing && others.isFull) return 'QUEUE_LIMIT';
-      this.line.push({ session: of, lane, deadline: time + wait_ms });
+      if (this.waiters.length >= limits.waiters_max) return 'WAIT_LIMIT';
+      if (others.sum(({ waiters }) => waiters.length) >= 2 * limits.waiters_max) return 'WAIT_LIMIT';
+      if (this.isUnused && others.isFull) return 'QUEUE_LIMIT';
+      this.waiters.push({ session: of, lane, deadline: time + wait_ms });
       return 'PENDING';
     }
 
-    leave(goes: (one: Waiting) => boolean): Waiting[] {
-      const gone = this.line.filter(goes);
-      this.line = this.line.filter((one) => !goes(one));
-      return gone;
+    removeWaiters(shouldRemove: (waiter: Waiter) => boolean): Waiter[] {
+      const removed = this.waiters.filter(shouldRemove);
+      this.waiters = this.waiters.filter((waiter) => !shouldRemove(waiter));
+      return removed;
     }
 
-    get isNothing(): boolean {
-      return this.messages.length === 0 && this.line.length === 0;
+    get isUnused(): boolean {
+      return this.messages.length === 0 && this.waiters.length === 0;
     }
   }
 
   /** One for each name. */
-  class Models {
-    readonly byName = new Map(['default', 'a', 'b', 'c'].map((name) => [name, new Model()]));
+  class ShardModel {
+    readonly byName = new Map(['default', 'a', 'b', 'c'].map((name) => [name, new QueueModel()]));
 
-    of(name: string): Model {
-      return this.byName.get(name || 'default') as Model;
+    of(name: string): QueueModel {
+      return this.byName.get(name || 'default') as QueueModel;
     }
 
-    get all(): Model[] {
+    get all(): QueueModel[] {
       return [...this.byName.values()];
     }
 
-    sum(what: (model: Model) => number): number {
-      return this.all.reduce((sum, model) => sum + what(model), 0);
+    sum(value: (model: QueueModel) => number): number {
+      return this.all.reduce((sum, model) => sum + value(model), 0);
     }
 
     get count(): number {
-      return this.sum(({ isNothing }) => (isNothing ? 0 : 1));
+      return this.sum(({ isUnused }) => (isUnused ? 0 : 1));
     }
 
     get isFull(): boolean {
@@ -145,14 +145,14 @@ describe('queues of a shard under random operations', () => {
     }
 
     /** The earliest deadline first, and of the same one who came first. */
-    leave(goes: (one: Waiting) => boolean): Waiting[] {
-      const gone = this.all.flatMap((model) => model.leave(goes));
-      return gone.sort((a, b) => a.deadline - b.deadline || a.lane - b.lane);
+    removeWaiters(shouldRemove: (waiter: Waiter) => boolean): Waiter[] {
+      const removed = this.all.flatMap((model) => model.removeWaiters(shouldRemove));
+      return removed.sort((a, b) => a.deadline - b.deadline || a.lane - b.lane);
     }
   }
 
   /** The queues of a shard; the lane number of a command is the index of its entry. */
-  class Shard {
+  class RealShard {
     readonly messages = new MessageStore();
     readonly #tables = new Tables();
     readonly service = new QueueService(this.#tables, this.messages, limits);
@@ -166,13 +166,19 @@ describe('queues of a shard under random operations', () => {
       effects: Effects,
     ): unknown {
       const { number: operation } = OPERATIONS[name];
-      const command: Command = { session, lane: at.index, operation, name: queue, body: bodyOf(name, argument) };
-      return answer(this.#operations.run('command', command, at, effects, at.hasTimestamp));
+      const command: Command = {
+        session,
+        lane: at.index,
+        operation,
+        name: queue,
+        body: encodeArgument(name, argument),
+      };
+      return responseOf(this.#operations.run('command', command, at, effects, at.hasTimestamp));
     }
 
     /** One that was put together from its rows. */
-    restarted(): Shard {
-      const other = new Shard();
+    restart(): RealShard {
+      const other = new RealShard();
       for (const [key, value] of this.#tables.rows()) other.#tables.loadRow(key, value);
       other.service.onRestored(0);
       return other;
@@ -182,14 +188,14 @@ describe('queues of a shard under random operations', () => {
   it('matches the reference model, and neither loses nor duplicates a message', () => {
     fc.assert(
       fc.property(steps, (list) => {
-        let shard = new Shard();
-        const models = new Models();
-        const stuffed = new Set<number>();
-        const hasCapacity = (of: number): boolean => !stuffed.has(of);
+        let shard = new RealShard();
+        const models = new ShardModel();
+        const fullSessions = new Set<number>();
+        const hasCapacity = (of: number): boolean => !fullSessions.has(of);
         let real: unknown[] = [];
         let expected: unknown[] = [];
         const effects: Effects = {
-          settle: (_session, lane, outcome) => real.push([lane, answer(outcome)]),
+          settle: (_session, lane, outcome) => real.push([lane, responseOf(outcome)]),
           endSession: () => expect.fail('a queue must not end a session'),
           notify: () => expect.fail('a queue must not send a notification'),
           canWait: () => true,
@@ -198,8 +204,8 @@ describe('queues of a shard under random operations', () => {
         const delivered: string[] = [];
         const accepted: string[] = [];
         // Bodies say which queue they are of, and which message.
-        const note = (what: unknown): void => {
-          if (Array.isArray(what)) delivered.push(String(what[1]));
+        const recordDelivery = (value: unknown): void => {
+          if (Array.isArray(value)) delivered.push(String(value[1]));
         };
         let time = 0;
         list.forEach((step, i) => {
@@ -211,69 +217,74 @@ describe('queues of a shard under random operations', () => {
             case 'enqueue': {
               const model = models.of(step.queue);
               const body = Buffer.from(`${step.queue || 'default'} ${index} `.padEnd(step.bytes, '.'));
-              const came = shard.run('queue.enqueue', [body], { queue: step.queue, session: 1 }, at, effects);
-              expect(came).to.equal(
-                model.enqueue(models, body, hasCapacity, (lane, what) => expected.push([lane, what])),
+              const response = shard.run('queue.enqueue', [body], { queue: step.queue, session: 1 }, at, effects);
+              expect(response).to.equal(
+                model.enqueue(models, body, hasCapacity, (lane, value) => expected.push([lane, value])),
               );
-              if (typeof came === 'number') accepted.push(String(body));
+              if (typeof response === 'number') accepted.push(String(body));
               break;
             }
             case 'dequeue': {
-              const came = shard.run('queue.dequeue', [step.wait_ms], step, at, effects);
+              const response = shard.run('queue.dequeue', [step.wait_ms], step, at, effects);
               const model = models.of(step.queue);
-              expect(came).to.deep.equal(model.dequeue(models, step.session, index, step.wait_ms, time));
-              note(came);
+              expect(response).to.deep.equal(model.dequeue(models, step.session, index, step.wait_ms, time));
+              recordDelivery(response);
               break;
             }
             case 'abandon': {
-              const one = models.all.flatMap(({ line }) => line)[step.which];
-              if (one === undefined) {
+              const waiter = models.all.flatMap(({ waiters }) => waiters)[step.which];
+              if (waiter === undefined) {
                 shard.service.cancelWaits([{ session: 1, lane: 100_000 + index }]);
               } else {
-                models.leave(({ lane }) => lane === one.lane);
-                for (const _ of [1, 2]) shard.service.cancelWaits([one]);
+                models.removeWaiters(({ lane }) => lane === waiter.lane);
+                for (const _ of [1, 2]) shard.service.cancelWaits([waiter]);
               }
               break;
             }
             case 'pass':
               time += step.ms;
-              for (const { lane } of models.leave(({ deadline }) => deadline <= time)) expected.push([lane, null]);
+              for (const { lane } of models.removeWaiters(({ deadline }) => deadline <= time))
+                expected.push([lane, null]);
               shard.service.advance({ ...at, time }, effects);
               break;
             case 'end':
-              models.leave((one) => one.session === step.session);
+              models.removeWaiters((waiter) => waiter.session === step.session);
               shard.service.onSessionsEnded([step.session], at, effects);
               break;
             case 'restart':
-              shard = shard.restarted();
+              shard = shard.restart();
               break;
             case 'end of turn':
               shard.messages.prefetch(1000);
               break;
             case 'stuff':
-              stuffed.add(step.session);
+              fullSessions.add(step.session);
               break;
             case 'free':
-              stuffed.delete(step.session);
+              fullSessions.delete(step.session);
               break;
           }
           expect(real).to.deep.equal(expected);
-          for (const one of real) note((one as unknown[])[1]);
+          for (const waiter of real) recordDelivery((waiter as unknown[])[1]);
           const { queues, queue_messages, queue_bytes, queue_waiters } = shard.service.resourceUsage();
           expect(queues?.held).to.equal(models.count);
           expect(queue_messages?.held).to.equal(models.sum(({ messages }) => messages.length));
           expect(queue_bytes?.held).to.equal(models.sum(({ bytes }) => bytes));
-          expect(queue_waiters?.held).to.equal(models.sum(({ line }) => line.length));
+          expect(queue_waiters?.held).to.equal(models.sum(({ waiters }) => waiters.length));
           expect(shard.service.deadline()).to.equal(
-            Math.min(Number.POSITIVE_INFINITY, ...models.all.flatMap(({ line }) => line.map((one) => one.deadline))),
+            Math.min(
+              Number.POSITIVE_INFINITY,
+              ...models.all.flatMap(({ waiters }) => waiters.map((waiter) => waiter.deadline)),
+            ),
           );
         });
         for (const [name, model] of models.byName) {
-          const own = (bodies: readonly string[]) => bodies.filter((body) => body.startsWith(`${name} `));
-          const left = model.messages.map(({ body }) => String(body));
-          expect([...own(delivered), ...left], 'FIFO order, with no lost or duplicate message').to.deep.equal(
-            own(accepted),
-          );
+          const ofThisQueue = (bodies: readonly string[]) => bodies.filter((body) => body.startsWith(`${name} `));
+          const remaining = model.messages.map(({ body }) => String(body));
+          expect(
+            [...ofThisQueue(delivered), ...remaining],
+            'FIFO order, with no lost or duplicate message',
+          ).to.deep.equal(ofThisQueue(accepted));
         }
       }),
       { numRuns: 70 },

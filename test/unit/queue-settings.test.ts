@@ -11,26 +11,26 @@ import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { readAccess, writeAccess } from '../../protocol/rights.js';
 import { validateArgument } from '../../protocol/validate.js';
-import { ANN, P, served, shard } from './work-shard.js';
+import { ANN, createQueueShard, PRODUCER, servedWaiters } from './work-shard.js';
 
 const HOUR_MS = 3_600_000;
 const CHANGE = { concurrency: 3, keep_ms: HOUR_MS, rate: 10 };
 
 /** A shard, and the library's handle of its queue `jobs`. The shard rejects operations newer than `version`. */
 function setUp(limits: Partial<QueueLimits> = {}, version = 4) {
-  const jobs = shard(limits);
+  const jobs = createQueueShard(limits);
   const accepted: OperationName[] = [];
   const call = async (_: unknown, name: OperationName, argument: never, __: unknown, take: (r: unknown) => unknown) => {
     const { since, form } = OPERATIONS[name];
     if (since > version) throw new ConcordError('UNKNOWN_COMMAND');
     accepted.push(name);
-    const value = form === 'read' ? jobs.replica.look(name, argument, 'jobs') : jobs.ask(P, name, argument);
+    const value = form === 'read' ? jobs.replica.query(name, argument, 'jobs') : jobs.ask(PRODUCER, name, argument);
     if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
     return take({ value });
   };
   const queue = new RemoteQueueAdmin({ runAt: call, readAt: call } as never, () => ({ group: 's0', name: 'jobs' }));
   const configure = (change: object, name = 'jobs') =>
-    jobs.ask(P, 'queue.configure', [Object.entries(change)] as never, name);
+    jobs.ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never, name);
   return { ...jobs, accepted, queue, configure };
 }
 
@@ -105,9 +105,9 @@ describe('queue.configure', () => {
   it('stores the same rows as the operations of release 0.2.0', () => {
     const [current, released] = [setUp(), setUp()];
     current.configure(CHANGE);
-    released.ask(P, 'queue.set', [3, null, null, null, null]);
-    released.ask(P, 'queue.keep', [HOUR_MS]);
-    released.ask(P, 'queue.rate', [10]);
+    released.ask(PRODUCER, 'queue.set', [3, null, null, null, null]);
+    released.ask(PRODUCER, 'queue.keep', [HOUR_MS]);
+    released.ask(PRODUCER, 'queue.rate', [10]);
     expect(queueRows(current.tables)).to.have.length(3);
     expect(queueRows(current.tables)).to.deep.equal(queueRows(released.tables));
     expect(queueRows(current.tables)).to.include(
@@ -128,8 +128,8 @@ describe('queue.configure', () => {
     produce('a');
     produce('b');
     run(ANN, 'queue.consume', [2, 1000, 0, false]);
-    const applied = run(P, 'queue.configure', [Object.entries({ paused: false, concurrency: 1 })] as never);
-    expect(served(applied)).to.deep.equal([[ANN, [[1, 'a', 1, 0]]]]);
+    const applied = run(PRODUCER, 'queue.configure', [Object.entries({ paused: false, concurrency: 1 })] as never);
+    expect(servedWaiters(applied)).to.deep.equal([[ANN, [[1, 'a', 1, 0]]]]);
   });
 
   it('requires the write permission, and queue.settings the read permission', () => {

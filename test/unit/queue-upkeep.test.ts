@@ -4,20 +4,20 @@ import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Destination } from '../../protocol/groups.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { ANN, P, shard } from './work-shard.js';
+import { ANN, createQueueShard, PRODUCER } from './work-shard.js';
 
 describe('client: queue administration', () => {
-  function kept(name = 'jobs') {
-    const jobs = shard();
-    const asked: string[] = [];
-    let isOld = false;
-    const old = () => {
-      isOld = true;
+  function createQueueAdmin(name = 'jobs') {
+    const jobs = createQueueShard();
+    const requests: string[] = [];
+    let isOldRelease = false;
+    const useOldRelease = () => {
+      isOldRelease = true;
     };
-    const failing = (answer: unknown) => {
-      if (answer === 'UNKNOWN_COMMAND') throw new ConcordError(answer);
-      if (typeof answer === 'string' && /^[A-Z_]+$/.test(answer)) throw new Error(answer);
-      return { value: answer };
+    const toResult = (response: unknown) => {
+      if (response === 'UNKNOWN_COMMAND') throw new ConcordError(response);
+      if (typeof response === 'string' && /^[A-Z_]+$/.test(response)) throw new Error(response);
+      return { value: response };
     };
     const connection = {
       async runAt(
@@ -25,33 +25,33 @@ describe('client: queue administration', () => {
         operation: OperationName,
         argument: never,
         __: unknown,
-        take: (r: unknown) => unknown,
+        convert: (r: unknown) => unknown,
       ) {
-        asked.push(operation);
-        return take(failing(jobs.ask(P, operation, argument, name)));
+        requests.push(operation);
+        return convert(toResult(jobs.ask(PRODUCER, operation, argument, name)));
       },
       async readAt(
-        { name: about }: Destination,
+        { name: queueName }: Destination,
         operation: OperationName,
         argument: ArgumentOf<'queue.look'>,
         __: unknown,
-        take: (r: unknown) => unknown,
+        convert: (r: unknown) => unknown,
       ) {
-        asked.push(operation);
-        if (isOld && OPERATIONS[operation].since > 2) throw new ConcordError('UNKNOWN_COMMAND');
-        return take(failing(jobs.replica.look(operation, argument, about)));
+        requests.push(operation);
+        if (isOldRelease && OPERATIONS[operation].since > 2) throw new ConcordError('UNKNOWN_COMMAND');
+        return convert(toResult(jobs.replica.query(operation, argument, queueName)));
       },
     };
     return {
       ...jobs,
-      asked,
-      old,
+      requests,
+      useOldRelease,
       queue: new RemoteQueueAdmin<unknown>(connection as never, () => ({ group: 's0', name })),
     };
   }
 
   it('counts messages by state', async () => {
-    const { queue, produce, consume, replica } = kept();
+    const { queue, produce, consume, replica } = createQueueAdmin();
     expect(await queue.counts()).to.deep.equal({
       ready: 0,
       delayed: 0,
@@ -63,7 +63,7 @@ describe('client: queue administration', () => {
     });
     for (const delay_ms of [0, 0, 5000]) produce('a', { delay_ms });
     consume(ANN);
-    replica.wait(700);
+    replica.advance(700);
     expect(await queue.counts()).to.deep.equal({
       ready: 1,
       delayed: 1,
@@ -76,19 +76,19 @@ describe('client: queue administration', () => {
   });
 
   it('works with nodes of an earlier release, except for error stack traces', async () => {
-    const { queue, produce, consume, ask, old } = kept();
+    const { queue, produce, consume, ask, useOldRelease } = createQueueAdmin();
     produce('a');
     produce('b');
     consume(ANN);
     ask(ANN, 'queue.reject', [1, 1, 'no picture']);
-    old();
+    useOldRelease();
     expect(await queue.counts()).to.include({ ready: 1, dead: 1 });
     expect(await queue.settings()).to.include({ concurrency: 0, max_deliver: 5 });
     expect((await queue.dead()).map(({ reason, stack }) => [reason, stack])).to.deep.equal([['no picture', '']]);
   });
 
   it('peeks at messages in delivery order, optionally after a given message', async () => {
-    const { queue, produce } = kept();
+    const { queue, produce } = createQueueAdmin();
     for (const priority of [4, 9, 4]) produce({ priority }, { priority });
     const [first, second] = await queue.peek({ n: 2 });
     expect([first?.id, second?.id]).to.deep.equal([2, 1]);
@@ -101,7 +101,7 @@ describe('client: queue administration', () => {
   });
 
   it('lists dead letters with their reasons, and redrives, removes or purges them', async () => {
-    const { queue, produce, consume, ask } = kept();
+    const { queue, produce, consume, ask } = createQueueAdmin();
     await queue.settings({ max_deliver: 1 });
     for (const value of ['a', 'b', 'c']) produce(value);
     consume(ANN, 3);
@@ -122,7 +122,7 @@ describe('client: queue administration', () => {
   });
 
   it('pauses and resumes a queue, and changes only the given settings', async () => {
-    const { queue, produce, consume } = kept();
+    const { queue, produce, consume } = createQueueAdmin();
     produce('a');
     await queue.pause();
     expect(consume(ANN)).to.deep.equal([]);
@@ -137,14 +137,14 @@ describe('client: queue administration', () => {
   });
 
   it('rejects invalid arguments without sending a request', async () => {
-    const { queue, asked } = kept();
-    const wrong = [
+    const { queue, requests } = createQueueAdmin();
+    const invalidCalls = [
       () => queue.peek({ state: 'gone' as never }),
       () => queue.redrive({ n: 0 }),
       () => queue.remove('7' as never),
       () => queue.settings({ paused: 1 as never }),
     ];
-    for (const call of wrong) expect(await call().catch(({ code }) => code)).to.equal('INVALID');
-    expect(asked).to.deep.equal([]);
+    for (const call of invalidCalls) expect(await call().catch(({ code }) => code)).to.equal('INVALID');
+    expect(requests).to.deep.equal([]);
   });
 });

@@ -11,24 +11,24 @@ import {
 import { readArgument } from '../../node/services/values.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { aboutU32, anyBody, someInteger, someText } from './values.js';
+import { arbitraryBody, arbitraryInteger, arbitraryText, mostlyU32 } from './values.js';
 
-const u32 = someInteger(2 ** 32 - 1);
-const u53 = someInteger(2 ** 53 - 1);
+const u32 = arbitraryInteger(2 ** 32 - 1);
+const u53 = arbitraryInteger(2 ** 53 - 1);
 const bytes = fc.uint8Array({ maxLength: 300 }).map((array) => Buffer.from(array));
-const name = fc.oneof(someText(LIMITS.name_length_max), fc.constant('x'.repeat(256)));
-const some = <T>(item: fc.Arbitrary<T>) => fc.array(item, { maxLength: 20 });
+const name = fc.oneof(arbitraryText(LIMITS.name_length_max), fc.constant('x'.repeat(256)));
+const listOf = <T>(item: fc.Arbitrary<T>) => fc.array(item, { maxLength: 20 });
 
 const argument = fc.oneof(
-  fc.tuple(some(fc.tuple(bytes, u53, aboutU32, name, u53)), u53),
-  fc.tuple(aboutU32, aboutU32, aboutU32, fc.boolean()),
-  fc.tuple(some(fc.tuple(u53, aboutU32)), some(fc.tuple(name, bytes, u53, aboutU32))),
+  fc.tuple(listOf(fc.tuple(bytes, u53, mostlyU32, name, u53)), u53),
+  fc.tuple(mostlyU32, mostlyU32, mostlyU32, fc.boolean()),
+  fc.tuple(listOf(fc.tuple(u53, mostlyU32)), listOf(fc.tuple(name, bytes, u53, mostlyU32))),
 );
 
 describe('hand-written decoders of queue arguments', () => {
   it('accepts and rejects the same input as the generic codec', () => {
     fc.assert(
-      fc.property(anyBody(argument), (bytes) => {
+      fc.property(arbitraryBody(argument), (bytes) => {
         expect(decodeProduce(bytes)).to.deep.equal(readArgument('queue.produce', bytes));
         expect(decodeConsume(bytes)).to.deep.equal(readArgument('queue.consume', bytes));
         expect(decodeAck(bytes)).to.deep.equal(readArgument('queue.ack', bytes));
@@ -41,7 +41,7 @@ describe('hand-written decoders of queue arguments', () => {
 describe('hand-written encoders of queue results', () => {
   it('produces the same bytes as the generic codec', () => {
     fc.assert(
-      fc.property(some(fc.tuple(u53, fc.boolean())), some(fc.tuple(u32, u32)), (produced, acked) => {
+      fc.property(listOf(fc.tuple(u53, fc.boolean())), listOf(fc.tuple(u32, u32)), (produced, acked) => {
         expect(encodeProduceResults(produced)).to.deep.equal(encode(produced));
         expect(encodeAckResults(acked)).to.deep.equal(encode(acked));
       }),

@@ -4,139 +4,141 @@ import type { RaftGroup } from '../../node/raft/group.js';
 import type { MultiRaft } from '../../node/raft/multi.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
 import type { GroupMessage, NodeId, PeerMessage } from '../../node/raft/types.js';
-import type { GroupDisk } from './raft-disk.js';
+import type { ReplicaDisk } from './raft-disk.js';
 
 /** A node as the checks see it. */
-export interface Witness {
+export interface CheckedNode {
   readonly id: NodeId;
-  readonly disk: ReadonlyMap<string, GroupDisk>;
+  readonly disk: ReadonlyMap<string, ReplicaDisk>;
   readonly multi: MultiRaft | null;
   /** All that it has applied of a group. */
-  state(group: string): readonly string[];
+  appliedEntries(group: string): readonly string[];
 }
 
-interface Committed {
+interface CommittedEntry {
   /** Of the entry. */
   readonly term: number;
   /** In which it was committed. */
-  readonly during: number;
+  readonly commitTerm: number;
 }
 
-export class Broken extends Error {
+export class RaftViolation extends Error {
   override readonly name = 'RaftViolation';
 }
 
-export class Checks {
-  readonly #witnesses: () => readonly Witness[];
+export class RaftSafetyChecker {
+  readonly #nodes: () => readonly CheckedNode[];
   /** By group and term. */
   readonly #leaders = new Map<string, NodeId>();
   readonly #votes = new Map<string, NodeId>();
   /** By group, index and term: what the entry holds and which term comes before it. */
   readonly #entries = new Map<string, string>();
-  readonly #seen = new WeakMap<EntryBatch, number>();
+  readonly #checkedCounts = new WeakMap<EntryBatch, number>();
   /** By group: every committed entry, from index 0 on. */
-  readonly #committed = new Map<string, Committed[]>();
+  readonly #committed = new Map<string, CommittedEntry[]>();
   readonly #commits = new WeakMap<RaftGroup, number>();
   readonly #terms = new WeakMap<RaftGroup, number>();
   /** By group: what was applied by whoever applied it first. */
   readonly #applied = new Map<string, string[]>();
-  readonly #appliedAt = new WeakMap<RaftGroup, number>();
+  readonly #checkedAppliedCounts = new WeakMap<RaftGroup, number>();
 
-  constructor(witnesses: () => readonly Witness[]) {
-    this.#witnesses = witnesses;
+  constructor(nodes: () => readonly CheckedNode[]) {
+    this.#nodes = nodes;
   }
 
   /** Index of the last entry of `group` known to be committed by anyone. */
   committed(group: string): number {
-    return this.#entriesOf(group).length - 1;
+    return this.#committedEntries(group).length - 1;
   }
 
   /** Looks at a node after something happened to it. @throws Broken, InvariantError */
-  after(node: Witness): void {
+  checkNode(node: CheckedNode): void {
     for (const raft of node.multi?.groups.values() ?? []) {
       raft.checkInvariants();
       const before = this.#terms.get(raft) ?? 0;
-      if (raft.term < before) throw new Broken(`${node.id}: term decreased to ${raft.term} from ${before}`);
+      if (raft.term < before) throw new RaftViolation(`${node.id}: term decreased to ${raft.term} from ${before}`);
       this.#terms.set(raft, raft.term);
-      this.#logMatching(node.id, raft);
-      this.#stateMachineSafety(node, raft);
-      this.#sameState(node, raft);
-      if (raft.isLeader) this.#elected(node.id, raft);
+      this.#checkLogMatching(node.id, raft);
+      this.#checkStateMachineSafety(node, raft);
+      this.#checkAppliedState(node, raft);
+      if (raft.isLeader) this.#checkElection(node.id, raft);
     }
   }
 
   /** Looks at a message that leaves a node: what it promises must be on that node's disk. */
-  leaving(node: Witness, to: NodeId, message: PeerMessage): void {
+  checkOutgoing(node: CheckedNode, to: NodeId, message: PeerMessage): void {
     if (message.kind === 'heartbeat' || message.kind === 'heartbeat_reply') return;
     const disk = node.disk.get(message.group);
     if (disk === undefined) return;
-    const broken = (what: string) =>
-      new Broken(`${node.id} sent ${message.kind} to ${to} in term ${message.term}: ${what}`);
+    const violation = (detail: string) =>
+      new RaftViolation(`${node.id} sent ${message.kind} to ${to} in term ${message.term}: ${detail}`);
     const { term, vote } = disk.state;
-    const promises = promiseOf(message);
-    if (promises === 'vote' && (term !== message.term || vote !== voteIn(message, node.id, to)))
-      throw broken(`its durable vote is ${vote || 'nobody'} in term ${term}`);
-    if (promises === 'term' && term < message.term) throw broken(`its durable term is ${term}`);
-    if (message.kind === 'vote_reply' && promises === 'vote') this.#votesOnce(node.id, to, message.group, message.term);
-    if (message.kind === 'append_reply' && promises === 'term') {
+    const required = requiredDurability(message);
+    if (required === 'vote' && (term !== message.term || vote !== votedCandidate(message, node.id, to)))
+      throw violation(`its durable vote is ${vote || 'nobody'} in term ${term}`);
+    if (required === 'term' && term < message.term) throw violation(`its durable term is ${term}`);
+    if (message.kind === 'vote_reply' && required === 'vote')
+      this.#checkSingleVote(node.id, to, message.group, message.term);
+    if (message.kind === 'append_reply' && required === 'term') {
       const log = node.multi?.groups.get(message.group)?.log;
       for (let index = message.match; index > 0 && index > message.match - 3; index--)
-        if (!disk.holds(index, log?.termAt(index) ?? -1)) throw broken(`entry ${index} is not on its disk`);
+        if (!disk.hasEntry(index, log?.termAt(index) ?? -1)) throw violation(`entry ${index} is not on its disk`);
     }
   }
 
   /** A repair is over: nobody may count on it for what it does not hold. */
-  repaired(node: Witness, raft: RaftGroup): void {
-    for (const other of this.#witnesses()) {
+  checkRepaired(node: CheckedNode, raft: RaftGroup): void {
+    for (const other of this.#nodes()) {
       const leader = other.multi?.groups.get(raft.id);
       const match = leader?.matchIndexes()[node.id] ?? 0;
       if (leader === undefined || !leader.isLeader || leader.term < raft.term || match < leader.log.start.index)
         continue;
-      if (node.disk.get(raft.id)?.holds(match, leader.log.termAt(match) ?? -1) !== true)
-        throw new Broken(
+      if (node.disk.get(raft.id)?.hasEntry(match, leader.log.termAt(match) ?? -1) !== true)
+        throw new RaftViolation(
           `${other.id} leads ${raft.id} in term ${leader.term} and wrongly assumes that ${node.id} has entry ${match}`,
         );
     }
   }
 
-  #logMatching(id: NodeId, raft: RaftGroup): void {
+  #checkLogMatching(id: NodeId, raft: RaftGroup): void {
     const first = Math.max(raft.log.first, Math.min(raft.commit, this.#commits.get(raft) ?? 0) + 1);
     let previous = raft.log.termAt(first - 1) ?? 0;
     for (let index = first; index <= raft.log.last; ) {
       const run = raft.log.batchAt(index);
       if (run === undefined)
-        throw new Broken(`${id}: entry ${index} is missing from a log that ends at ${raft.log.last}`);
-      if (this.#seen.get(run) !== run.count && run.bytes !== null) {
+        throw new RaftViolation(`${id}: entry ${index} is missing from a log that ends at ${raft.log.last}`);
+      if (this.#checkedCounts.get(run) !== run.count && run.bytes !== null) {
         let before = index === run.first ? previous : run.term;
         forEachEntry(run.bytes, index, lastIndexOf(run), (at, entry, time) => {
-          const what = `${before}:${time}:${entry.toString('base64')}`;
+          const detail = `${before}:${time}:${entry.toString('base64')}`;
           const key = `${raft.id}/${at}/${run.term}`;
           const known = this.#entries.get(key);
-          if (known === undefined) this.#entries.set(key, what);
-          else if (known !== what) throw new Broken(`Log Matching: ${id} has a different entry at ${key}`);
+          if (known === undefined) this.#entries.set(key, detail);
+          else if (known !== detail) throw new RaftViolation(`Log Matching: ${id} has a different entry at ${key}`);
           before = run.term;
         });
-        if (index === run.first) this.#seen.set(run, run.count);
+        if (index === run.first) this.#checkedCounts.set(run, run.count);
       }
       previous = run.term;
       index = lastIndexOf(run) + 1;
     }
   }
 
-  #stateMachineSafety(node: Witness, raft: RaftGroup): void {
-    const committed = this.#entriesOf(raft.id);
+  #checkStateMachineSafety(node: CheckedNode, raft: RaftGroup): void {
+    const committed = this.#committedEntries(raft.id);
     const before = this.#commits.get(raft) ?? 0;
-    if (raft.commit < before) throw new Broken(`${node.id}: commit index decreased to ${raft.commit} from ${before}`);
+    if (raft.commit < before)
+      throw new RaftViolation(`${node.id}: commit index decreased to ${raft.commit} from ${before}`);
     for (let index = before + 1; index <= raft.commit; index++) {
       const known = committed[index];
       // What a checkpoint stands for is compared as state.
       if (index < raft.log.start.index && known !== undefined) continue;
       const term = raft.log.termAt(index) ?? -1;
       if (known === undefined) {
-        this.#onQuorum(node.id, raft, index, term);
-        committed.push({ term, during: raft.term });
+        this.#checkDurableOnQuorum(node.id, raft, index, term);
+        committed.push({ term, commitTerm: raft.term });
       } else if (known.term !== term)
-        throw new Broken(
+        throw new RaftViolation(
           `State Machine Safety: ${node.id} commits ${raft.id}/${index} with term ${term}, expected ${known.term}`,
         );
     }
@@ -144,62 +146,64 @@ export class Checks {
   }
 
   // However it came by its state, by entries or by a snapshot, it is that of all others at the same index.
-  #sameState(node: Witness, raft: RaftGroup): void {
-    const state = node.state(raft.id);
+  #checkAppliedState(node: CheckedNode, raft: RaftGroup): void {
+    const state = node.appliedEntries(raft.id);
     const known = this.#applied.get(raft.id) ?? [];
     this.#applied.set(raft.id, known);
-    for (let i = this.#appliedAt.get(raft) ?? 0; i < state.length; i++) {
+    for (let i = this.#checkedAppliedCounts.get(raft) ?? 0; i < state.length; i++) {
       const entry = state[i] ?? '';
       if (known[i] === undefined) known.push(entry);
       else if (known[i] !== entry)
-        throw new Broken(`${node.id} applied a different entry at index ${i + 1} of ${raft.id}`);
+        throw new RaftViolation(`${node.id} applied a different entry at index ${i + 1} of ${raft.id}`);
     }
-    this.#appliedAt.set(raft, state.length);
+    this.#checkedAppliedCounts.set(raft, state.length);
   }
 
   // Who counts is decided by the committer's configuration: a majority of it must have the entry on disk. With the same event another one may
   // have come into force.
-  #onQuorum(id: NodeId, raft: RaftGroup, index: number, term: number): void {
+  #checkDurableOnQuorum(id: NodeId, raft: RaftGroup, index: number, term: number): void {
     const holders = new Set(
-      this.#witnesses()
-        .filter(({ disk }) => disk.get(raft.id)?.held(index, term))
-        .map((witness) => witness.id),
+      this.#nodes()
+        .filter(({ disk }) => disk.get(raft.id)?.hasOrLostEntry(index, term))
+        .map((node) => node.id),
     );
     const isHeldBy = (half: readonly NodeId[]) =>
-      half.length === 0 || half.filter((one) => holders.has(one)).length * 2 > half.length;
+      half.length === 0 || half.filter((voter) => holders.has(voter)).length * 2 > half.length;
     const configurations = [raft.view().configuration, raft.configurationAt(Math.max(index, raft.log.start.index))];
     if (!configurations.some(({ voters, outgoing }) => isHeldBy(voters) && isHeldBy(outgoing)))
-      throw new Broken(`${id} commits ${raft.id}/${index}, which is durable only on ${[...holders].join()}`);
+      throw new RaftViolation(`${id} commits ${raft.id}/${index}, which is durable only on ${[...holders].join()}`);
   }
 
-  #elected(id: NodeId, raft: RaftGroup): void {
+  #checkElection(id: NodeId, raft: RaftGroup): void {
     const key = `${raft.id}/${raft.term}`;
     const known = this.#leaders.get(key);
     if (known === id) return;
-    if (known !== undefined) throw new Broken(`Election Safety: ${known} and ${id} both lead ${key}`);
+    if (known !== undefined) throw new RaftViolation(`Election Safety: ${known} and ${id} both lead ${key}`);
     this.#leaders.set(key, id);
-    this.#entriesOf(raft.id).forEach(({ term, during }, index) => {
+    this.#committedEntries(raft.id).forEach(({ term, commitTerm }, index) => {
       // A leader may come to know late that it has won: what others committed in later terms it need not have.
-      if (during < raft.term && index >= raft.log.start.index && raft.log.termAt(index) !== term)
-        throw new Broken(`Leader Completeness: ${id} leads ${key} without entry ${index}, committed in term ${during}`);
+      if (commitTerm < raft.term && index >= raft.log.start.index && raft.log.termAt(index) !== term)
+        throw new RaftViolation(
+          `Leader Completeness: ${id} leads ${key} without entry ${index}, committed in term ${commitTerm}`,
+        );
     });
   }
 
-  #votesOnce(id: NodeId, to: NodeId, group: string, term: number): void {
+  #checkSingleVote(id: NodeId, to: NodeId, group: string, term: number): void {
     const key = `${group}/${term}/${id}`;
     const known = this.#votes.get(key) ?? to;
-    if (known !== to) throw new Broken(`${id} votes for both ${known} and ${to} in term ${term} of ${group}`);
+    if (known !== to) throw new RaftViolation(`${id} votes for both ${known} and ${to} in term ${term} of ${group}`);
     this.#votes.set(key, to);
   }
 
-  #entriesOf(group: string): Committed[] {
-    const entries = this.#committed.get(group) ?? [{ term: 0, during: -1 }];
+  #committedEntries(group: string): CommittedEntry[] {
+    const entries = this.#committed.get(group) ?? [{ term: 0, commitTerm: -1 }];
     this.#committed.set(group, entries);
     return entries;
   }
 }
 
-function promiseOf(message: GroupMessage): 'vote' | 'term' | 'nothing' {
+function requiredDurability(message: GroupMessage): 'vote' | 'term' | 'nothing' {
   switch (message.kind) {
     case 'vote_request':
       return message.pre ? 'nothing' : 'vote';
@@ -215,6 +219,6 @@ function promiseOf(message: GroupMessage): 'vote' | 'term' | 'nothing' {
   }
 }
 
-function voteIn(message: GroupMessage, self: NodeId, to: NodeId): NodeId {
+function votedCandidate(message: GroupMessage, self: NodeId, to: NodeId): NodeId {
   return message.kind === 'vote_request' ? self : to;
 }

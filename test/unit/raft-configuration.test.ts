@@ -3,38 +3,49 @@ import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
 import { type EntryBatch, encodeEntryBatch } from '../../node/raft/run.js';
 import { CONFIGURATION_ENTRY, type Configuration } from '../../node/raft/types.js';
-import { Cluster } from './raft-cluster.js';
-import { ack, append, Core, follower, GROUP, grant, leader, reject, run, settledLeader } from './raft-harness.js';
+import { RaftCluster } from './raft-cluster.js';
+import {
+  ack,
+  append,
+  entryBatch,
+  follower,
+  GROUP,
+  grantVote,
+  newLeader,
+  RaftHarness,
+  reject,
+  settledLeader,
+} from './raft-harness.js';
 
 const joint: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: ['n1', 'n4', 'n5'], learners: [] };
 
-const runOf = (term: number, first: number, configuration: Configuration): EntryBatch =>
+const configurationBatch = (term: number, first: number, configuration: Configuration): EntryBatch =>
   encodeEntryBatch(GROUP, term, first, 0, [{ kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(configuration) }]);
 
 describe('joint Raft configuration', () => {
   it('elects a leader only with majorities of both the old and the new voters', () => {
-    const core = new Core({ configuration: joint }).link('n2', 'n3', 'n4', 'n5').timeOut();
-    core.hear('n2', grant(1, true)).hear('n3', grant(1, true));
+    const core = new RaftHarness({ configuration: joint }).link('n2', 'n3', 'n4', 'n5').timeOut();
+    core.receive('n2', grantVote(1, true)).receive('n3', grantVote(1, true));
     expect(core.role).to.equal('precandidate');
-    expect(core.hear('n4', grant(1, true)).sync().role).to.equal('candidate');
-    core.hear('n4', grant(1)).hear('n5', grant(1));
+    expect(core.receive('n4', grantVote(1, true)).sync().role).to.equal('candidate');
+    core.receive('n4', grantVote(1)).receive('n5', grantVote(1));
     expect(core.role).to.equal('candidate');
-    expect(core.hear('n3', grant(1)).role).to.equal('leader');
+    expect(core.receive('n3', grantVote(1)).role).to.equal('leader');
   });
 
   it('commits only with majorities of both the old and the new voters', () => {
-    const core = leader({ configuration: joint });
-    core.hear('n2', ack(1, 1)).hear('n3', ack(1, 1));
+    const core = newLeader({ configuration: joint });
+    core.receive('n2', ack(1, 1)).receive('n3', ack(1, 1));
     expect(core.raft.commit).to.equal(0);
-    core.hear('n5', ack(1, 1));
+    core.receive('n5', ack(1, 1));
     expect(core.raft.commit).to.equal(1);
   });
 
   it('confirms leadership for a read only with majorities of both the old and the new voters', () => {
-    const core = leader({ configuration: joint }).read(7);
+    const core = newLeader({ configuration: joint }).read(7);
     for (let i = 0; i < 12; i++) {
       core.beat('n2', 'n3');
-      core.answerRound('n2').answerRound('n3').pass(100);
+      core.replyToRound('n2').replyToRound('n3').advance(100);
     }
     expect(core.reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
     expect(core.role).to.equal('follower');
@@ -42,20 +53,20 @@ describe('joint Raft configuration', () => {
 
   it('elects no leader until both voter sets have a majority, and then completes the change', () => {
     for (const missing of ['n2', 'n4']) {
-      const cluster = new Cluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'], configuration: joint });
-      cluster.start(...cluster.ids.filter((id) => id !== 'n1' && id !== missing)).pass(5000);
+      const cluster = new RaftCluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'], configuration: joint });
+      cluster.start(...cluster.ids.filter((id) => id !== 'n1' && id !== missing)).advance(5000);
       expect(cluster.leader(), `without ${missing}`).to.equal('');
-      cluster.start(missing).until(() => cluster.agrees() && cluster.members().join() === joint.voters.join());
+      cluster.start(missing).until(() => cluster.hasConverged() && cluster.members().join() === joint.voters.join());
     }
   });
 });
 
 describe('Raft learners', () => {
   it('receives entries but does not count towards commits or reads', () => {
-    const core = leader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4', 'n5'] } });
-    core.hear('n4', ack(1, 1)).hear('n5', ack(1, 1)).read(7);
+    const core = newLeader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4', 'n5'] } });
+    core.receive('n4', ack(1, 1)).receive('n5', ack(1, 1)).read(7);
     core.beat('n4', 'n5');
-    core.answerRound('n4').answerRound('n5');
+    core.replyToRound('n4').replyToRound('n5');
     expect(core.raft.commit).to.equal(0);
     expect(core.reads).to.deep.equal([]);
     core.propose('a');
@@ -63,7 +74,7 @@ describe('Raft learners', () => {
   });
 
   it('receives no vote request', () => {
-    const core = new Core({ configuration: { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] } }).timeOut();
+    const core = new RaftHarness({ configuration: { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] } }).timeOut();
     expect(core.take('vote_request', 'n2')).to.have.length(1);
     expect(core.take('vote_request', 'n3')).to.deep.equal([]);
     expect(core.link('n3').take('vote_request', 'n3'), 'not after connecting either').to.deep.equal([]);
@@ -74,50 +85,55 @@ describe('configuration entry in the Raft log', () => {
   const next: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] };
 
   it('takes effect as soon as it is appended, before it is committed', () => {
-    const core = follower('n2').hear('n2', append(1, 0, 0, [runOf(1, 1, next)]));
+    const core = follower('n2').receive('n2', append(1, 0, 0, [configurationBatch(1, 1, next)]));
     expect(core.raft.view()).to.deep.include({ configuration: next, commit: 0 });
   });
 
   it('reports a change when the entry is appended and when it is truncated', () => {
     const { raft, now } = follower('n2');
-    const changes = [append(1, 0, 0, [run(1, 1, ['a'])]), append(1, 1, 1, [runOf(1, 2, next)])].map((message) => {
-      raft.receive('n2', message, 1, now);
-      return raft.takeOutbox().changed;
-    });
+    const changes = [append(1, 0, 0, [entryBatch(1, 1, ['a'])]), append(1, 1, 1, [configurationBatch(1, 2, next)])].map(
+      (message) => {
+        raft.receive('n2', message, 1, now);
+        return raft.takeOutbox().changed;
+      },
+    );
     expect(changes).to.deep.equal([false, true]);
     raft.receive('n2', append(2, 1, 1), 1, now);
     raft.takeOutbox();
-    raft.receive('n2', append(2, 1, 1, [run(2, 2, ['b'])]), 1, now);
+    raft.receive('n2', append(2, 1, 1, [entryBatch(2, 2, ['b'])]), 1, now);
     expect(raft.takeOutbox().changed).to.equal(true);
   });
 
   it('reverts to the previous configuration when the entry is truncated', () => {
     const core = follower('n2');
-    const former = core.raft.view().configuration;
-    core.hear('n2', append(1, 0, 0, [run(1, 1, ['a']), runOf(1, 2, next), runOf(1, 3, joint)]));
+    const previous = core.raft.view().configuration;
+    core.receive(
+      'n2',
+      append(1, 0, 0, [entryBatch(1, 1, ['a']), configurationBatch(1, 2, next), configurationBatch(1, 3, joint)]),
+    );
     expect(core.raft.view().configuration).to.deep.equal(joint);
-    core.hear('n3', append(2, 2, 1, [run(2, 3, ['x'])]));
+    core.receive('n3', append(2, 2, 1, [entryBatch(2, 3, ['x'])]));
     expect(core.raft.view().configuration).to.deep.equal(next);
-    core.hear('n2', append(3, 1, 1, [run(3, 2, ['y'])]));
-    expect(core.raft.view().configuration).to.deep.equal(former);
+    core.receive('n2', append(3, 1, 1, [entryBatch(3, 2, ['y'])]));
+    expect(core.raft.view().configuration).to.deep.equal(previous);
   });
 
   it('is recovered at startup, and determines whether the node is the only voter', () => {
     const alone: Configuration = { voters: ['n1'], outgoing: [], learners: [] };
-    const more = { ...alone, voters: ['n1', 'n2', 'n3'] };
-    const options = { configuration: alone, runs: [runOf(1, 1, more)] };
-    const core = new Core({ ...options, configurations: [{ index: 1, configuration: more }] });
-    expect(core.raft.view().configuration).to.deep.equal(more);
+    const threeVoters = { ...alone, voters: ['n1', 'n2', 'n3'] };
+    const options = { configuration: alone, runs: [configurationBatch(1, 1, threeVoters)] };
+    const core = new RaftHarness({ ...options, configurations: [{ index: 1, configuration: threeVoters }] });
+    expect(core.raft.view().configuration).to.deep.equal(threeVoters);
     expect(core.raft.deadline(), 'it waits for the other voters').to.be.greaterThan(core.now);
-    expect(new Core({ configuration: alone }).raft.deadline()).to.equal(core.now);
+    expect(new RaftHarness({ configuration: alone }).raft.deadline()).to.equal(core.now);
   });
 
   it('makes the leader replicate to a new member from the start of the log', () => {
     const core = settledLeader();
     core.propose('a');
-    core.link('n4').aim(next.voters, next.learners);
+    core.link('n4').setTarget(next.voters, next.learners);
     expect(core.take('append', 'n4').map(({ previousIndex }) => previousIndex)).to.deep.equal([2]);
-    core.hear('n4', reject(1, 2, 0, 0));
+    core.receive('n4', reject(1, 2, 0, 0));
     expect(core.take('append', 'n4').map(({ previousIndex }) => previousIndex)).to.deep.equal([0]);
   });
 });

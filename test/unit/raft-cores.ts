@@ -11,12 +11,12 @@ import {
   type RaftSettings,
 } from '../../node/raft/types.js';
 import { seededRandom } from '../simulation/time.js';
-import { Broken, Checks } from './raft-checks.js';
-import type { StateStore } from './raft-disk.js';
+import { RaftSafetyChecker, RaftViolation } from './raft-checks.js';
+import type { StoredCheckpoint } from './raft-disk.js';
 import { GROUP } from './raft-harness.js';
-import { Machine } from './raft-machine.js';
+import { SimulatedRaftNode } from './raft-machine.js';
 
-export interface ClusterOptions {
+export interface RaftClusterOptions {
   readonly seed?: number;
   readonly ids?: readonly NodeId[];
   readonly groups?: readonly string[];
@@ -26,29 +26,29 @@ export interface ClusterOptions {
 }
 
 /** What goes wrong with messages, percent, and how long they take. */
-export interface Weather {
+export interface NetworkConditions {
   lose: number;
   double: number;
   /** Messages take from 1 ms to this: above 1, they overtake each other. */
   latency_ms: number;
 }
 
-interface Event {
+interface ScheduledEvent {
   readonly due: number;
   readonly run: () => void;
 }
 
 /** A snapshot that was not answered by then has failed, ms. */
-const SNAPSHOT_MS_MAX = 300;
+const SNAPSHOT_TIMEOUT_MS = 300;
 /** How often a damaged replica asks for terms, ms. */
-const ASK_MS = 20;
+const TERM_REQUEST_INTERVAL_MS = 20;
 
 /** The cores with their machines, and how messages, disks and timers go on between them. */
-export class Cores {
+export class RaftSimulation {
   readonly random: RandomSource;
   readonly ids: readonly NodeId[];
-  readonly checks: Checks;
-  readonly weather: Weather = { lose: 0, double: 0, latency_ms: 1 };
+  readonly checker: RaftSafetyChecker;
+  readonly network: NetworkConditions = { lose: 0, double: 0, latency_ms: 1 };
   /** One line for every change of a role. */
   readonly trace: string[] = [];
   now = 0;
@@ -57,8 +57,8 @@ export class Cores {
   snapshots = 0;
   installed = 0;
   repairs = 0;
-  readonly #machines = new Map<NodeId, Machine>();
-  #events: Event[] = [];
+  readonly #machines = new Map<NodeId, SimulatedRaftNode>();
+  #events: ScheduledEvent[] = [];
   /** Links that are up, each with its own number: what is on its way dies with it. */
   protected readonly links = new Map<string, number>();
   protected readonly severed = new Set<string>();
@@ -67,7 +67,7 @@ export class Cores {
   /** So many voters there were or were to be at least. */
   protected voters_min: number;
 
-  constructor(options: ClusterOptions = {}) {
+  constructor(options: RaftClusterOptions = {}) {
     const random = seededRandom(options.seed ?? 1);
     this.random = random;
     this.ids = options.ids ?? ['n1', 'n2', 'n3'];
@@ -75,11 +75,12 @@ export class Cores {
     const configuration = options.configuration ?? { voters: this.ids, outgoing: [], learners: [] };
     const settings = { ...DEFAULT_RAFT_SETTINGS, ...options.settings };
     this.voters_min = configuration.voters.length;
-    for (const id of this.ids) this.#machines.set(id, new Machine(id, { groups, configuration, settings, random }));
-    this.checks = new Checks(() => [...this.#machines.values()]);
+    for (const id of this.ids)
+      this.#machines.set(id, new SimulatedRaftNode(id, { groups, configuration, settings, random }));
+    this.checker = new RaftSafetyChecker(() => [...this.#machines.values()]);
   }
 
-  machine(id: NodeId): Machine {
+  machine(id: NodeId): SimulatedRaftNode {
     const machine = this.#machines.get(id);
     if (machine === undefined) throw new Error(`unknown node ${id}`);
     return machine;
@@ -111,29 +112,29 @@ export class Cores {
 
   // The next thing that is due: an event, a disk that is done, a timer.
   protected step(end: number): boolean {
-    let event: Event | null = null;
-    for (const one of this.#events) if (event === null || one.due < event.due) event = one;
+    let event: ScheduledEvent | null = null;
+    for (const candidate of this.#events) if (event === null || candidate.due < event.due) event = candidate;
     let due = event?.due ?? Number.POSITIVE_INFINITY;
-    let machine: Machine | null = null;
-    for (const one of this.#machines.values()) {
-      if (one.due >= due) continue;
-      due = one.due;
-      machine = one;
+    let machine: SimulatedRaftNode | null = null;
+    for (const candidate of this.#machines.values()) {
+      if (candidate.nextDeadline >= due) continue;
+      due = candidate.nextDeadline;
+      machine = candidate;
     }
     if (due > end) return false;
     this.now = Math.max(this.now, due);
     if (machine !== null) {
-      if (machine.savedAt <= this.now) machine.saved(this.now);
+      if (machine.savedAt <= this.now) machine.finishWrite(this.now);
       else machine.multi?.tick(this.now);
-      this.turn(machine);
+      this.runIteration(machine);
     } else if (event !== null) {
-      this.#events = this.#events.filter((one) => one !== event);
+      this.#events = this.#events.filter((candidate) => candidate !== event);
       event.run();
     }
     return true;
   }
 
-  protected turn(machine: Machine): void {
+  protected runIteration(machine: SimulatedRaftNode): void {
     const { multi } = machine;
     if (multi === null) return;
     multi.sendHeartbeatsIfDue(this.now);
@@ -146,51 +147,57 @@ export class Cores {
       for (const { to, message } of out.messages) this.#send(machine, to, message);
       for (const run of out.loads) this.#load(machine, raft, run);
       for (const peer of out.snapshots) this.#sendSnapshot(machine, raft, peer);
-      if (out.repaired) this.#repaired(machine, raft);
-      for (const result of out.reads) this.#answered(machine, result);
+      if (out.repaired) this.#finishRepair(machine, raft);
+      for (const result of out.reads) this.#onReadResult(machine, result);
       machine.apply(raft);
     }
     for (const { to, message } of multi.takeMessages()) this.#send(machine, to, message);
-    machine.pump(this.now);
-    this.checks.after(machine);
+    machine.startWrite(this.now);
+    this.checker.checkNode(machine);
     if (multi.groups.get(GROUP) !== undefined && this.group(machine.id).clusterTimeAt(this.now) > this.now)
-      throw new Broken('cluster time is ahead of simulated time');
+      throw new RaftViolation('cluster time is ahead of simulated time');
   }
 
-  #load(machine: Machine, raft: RaftGroup, run: EntryBatch): void {
-    const place = run.location as Buffer;
+  #load(machine: SimulatedRaftNode, raft: RaftGroup, run: EntryBatch): void {
+    const stored = run.location as Buffer;
     this.after(1, () => {
       if (machine.multi?.groups.get(raft.id) === raft)
-        this.happen(machine.id, () => raft.onBatchLoaded(run, place, this.now));
+        this.dispatch(machine.id, () => raft.onBatchLoaded(run, stored, this.now));
     });
   }
 
   // A leader's shell: offers its newest checkpoint, sends the rows, waits for an answer.
-  #sendSnapshot(machine: Machine, raft: RaftGroup, to: NodeId): void {
+  #sendSnapshot(machine: SimulatedRaftNode, raft: RaftGroup, to: NodeId): void {
     const { checkpoint } = machine.diskOf(raft.id);
-    if (checkpoint === null) throw new Broken(`${machine.id} has no checkpoint for ${to}`);
+    if (checkpoint === null) throw new RaftViolation(`${machine.id} has no checkpoint for ${to}`);
     this.snapshots++;
     this.note(`${machine.id} sends ${to} a snapshot as of ${checkpoint.index}`);
     const leaderTerm = raft.term;
-    const offer_ms = 1 + this.pick(this.weather.latency_ms);
-    this.onLink(to, machine.id, offer_ms, (multi) => {
+    const offer_ms = 1 + this.pick(this.network.latency_ms);
+    this.deliver(to, machine.id, offer_ms, (multi) => {
       if (multi.groups.get(raft.id)?.onHeartbeat(machine.id, leaderTerm, 0, 0, this.now) === null)
         this.machine(to).suspend(raft.id);
     });
-    this.onLink(
+    this.deliver(
       to,
       machine.id,
-      offer_ms + Math.min(2 * this.machine(to).disk_ms, SNAPSHOT_MS_MAX) + this.pick(20),
-      () => this.#takeSnapshot(this.machine(to), raft.id, machine.id, checkpoint, leaderTerm),
+      offer_ms + Math.min(2 * this.machine(to).disk_ms, SNAPSHOT_TIMEOUT_MS) + this.pick(20),
+      () => this.#receiveSnapshot(this.machine(to), raft.id, machine.id, checkpoint, leaderTerm),
     );
-    this.after(SNAPSHOT_MS_MAX, () => {
+    this.after(SNAPSHOT_TIMEOUT_MS, () => {
       if (machine.multi?.groups.get(raft.id) === raft)
-        this.happen(machine.id, () => raft.onSnapshotFailed(to, this.now));
+        this.dispatch(machine.id, () => raft.onSnapshotFailed(to, this.now));
     });
   }
 
   // A follower's shell: the rows are durable. They may count and the process die before it has done anything else.
-  #takeSnapshot(machine: Machine, group: string, from: NodeId, checkpoint: StateStore, leaderTerm: number): void {
+  #receiveSnapshot(
+    machine: SimulatedRaftNode,
+    group: string,
+    from: NodeId,
+    checkpoint: StoredCheckpoint,
+    leaderTerm: number,
+  ): void {
     const raft = this.group(machine.id, group);
     const taken = machine.install(raft, checkpoint, leaderTerm, this.now);
     this.note(`${machine.id} ${taken ? 'takes' : 'leaves'} the snapshot from ${from} at index ${checkpoint.index}`);
@@ -200,93 +207,96 @@ export class Cores {
       return;
     }
     if (raft.commit < checkpoint.index) return;
-    this.onLink(from, machine.id, 1 + this.pick(this.weather.latency_ms), (multi) =>
+    this.deliver(from, machine.id, 1 + this.pick(this.network.latency_ms), (multi) =>
       multi.groups.get(group)?.onSnapshotSent(machine.id, checkpoint.index, this.now),
     );
   }
 
   // A damaged replica asks all others for their terms until each has answered, over the links of this life.
-  protected askTerms(machine: Machine, raft: RaftGroup): void {
+  protected requestTerms(machine: SimulatedRaftNode, raft: RaftGroup): void {
     const terms = new Map<NodeId, number>();
     const others = this.ids.filter((id) => id !== machine.id);
-    const ask = () => {
+    const sendRequests = () => {
       if (machine.multi?.groups.get(raft.id) !== raft || terms.size === others.length) return;
       for (const id of others)
-        this.onLink(id, machine.id, 1 + this.pick(this.weather.latency_ms), (multi) => {
+        this.deliver(id, machine.id, 1 + this.pick(this.network.latency_ms), (multi) => {
           const term = multi.groups.get(raft.id)?.term ?? 0;
-          this.onLink(machine.id, id, 1 + this.pick(this.weather.latency_ms), () => {
+          this.deliver(machine.id, id, 1 + this.pick(this.network.latency_ms), () => {
             if (machine.multi?.groups.get(raft.id) !== raft || terms.size === others.length) return;
             terms.set(id, Math.max(term, terms.get(id) ?? 0));
             if (terms.size === others.length) raft.enterRepairTerm(Math.max(...terms.values()), this.now);
           });
         });
-      this.after(ASK_MS, ask);
+      this.after(TERM_REQUEST_INTERVAL_MS, sendRequests);
     };
-    ask();
+    sendRequests();
   }
 
   // It is written down; the process may die before it knows.
-  #repaired(machine: Machine, raft: RaftGroup): void {
+  #finishRepair(machine: SimulatedRaftNode, raft: RaftGroup): void {
     this.after(1 + this.pick(5), () => {
       if (machine.multi?.groups.get(raft.id) !== raft) return;
-      machine.diskOf(raft.id).repaired();
-      this.checks.repaired(machine, raft);
+      machine.diskOf(raft.id).finishRepair();
+      this.checker.checkRepaired(machine, raft);
       this.repairs++;
       this.note(`${machine.id} is repaired`);
       if (this.pick(8) === 0) this.crash(machine.id);
-      else this.happen(machine.id, () => raft.endRepair());
+      else this.dispatch(machine.id, () => raft.endRepair());
     });
   }
 
-  #send(machine: Machine, to: NodeId, message: PeerMessage): void {
-    this.checks.leaving(machine, to, message);
-    const times = this.pick(100) < this.weather.double ? 2 : 1;
-    for (let i = 0; i < times; i++) {
-      if (this.blocked.has(`${machine.id}>${to}`) || this.pick(100) < this.weather.lose) continue;
-      const ms = 1 + this.pick(this.weather.latency_ms);
-      this.onLink(to, machine.id, ms, (multi) => multi.receive(machine.id, message, this.now));
+  #send(machine: SimulatedRaftNode, to: NodeId, message: PeerMessage): void {
+    this.checker.checkOutgoing(machine, to, message);
+    const copies = this.pick(100) < this.network.double ? 2 : 1;
+    for (let i = 0; i < copies; i++) {
+      if (this.blocked.has(`${machine.id}>${to}`) || this.pick(100) < this.network.lose) continue;
+      const ms = 1 + this.pick(this.network.latency_ms);
+      this.deliver(to, machine.id, ms, (multi) => multi.receive(machine.id, message, this.now));
     }
   }
 
   // Something that comes to `id` over its link to `peer`, if that is still the same when it arrives.
-  protected onLink(id: NodeId, peer: NodeId, ms: number, arrive: (multi: MultiRaft) => void): void {
-    const link = this.links.get(pair(id, peer));
+  protected deliver(id: NodeId, peer: NodeId, ms: number, arrive: (multi: MultiRaft) => void): void {
+    const link = this.links.get(linkKey(id, peer));
     if (link === undefined) return;
     this.after(ms, () => {
-      if (this.links.get(pair(id, peer)) === link) this.happen(id, arrive);
+      if (this.links.get(linkKey(id, peer)) === link) this.dispatch(id, arrive);
     });
   }
 
   protected unlink(a: NodeId, b: NodeId): void {
-    if (!this.links.delete(pair(a, b))) return;
+    if (!this.links.delete(linkKey(a, b))) return;
     // What was coming over it comes no more.
     for (const id of [a, b])
       for (const group of this.machine(id).multi?.groups.keys() ?? []) this.machine(id).resume(group);
-    this.happen(a, (multi) => multi.onDisconnected(b, this.now));
-    this.happen(b, (multi) => multi.onDisconnected(a, this.now));
+    this.dispatch(a, (multi) => multi.onDisconnected(b, this.now));
+    this.dispatch(b, (multi) => multi.onDisconnected(a, this.now));
   }
 
   // Something happens to a node, now or when it runs again; never to its next life.
-  protected happen(id: NodeId, what: (multi: MultiRaft) => void): void {
+  protected dispatch(id: NodeId, action: (multi: MultiRaft) => void): void {
     const machine = this.machine(id);
     const { multi } = machine;
     if (multi === null) return;
-    const happen = () => {
+    const dispatch = () => {
       if (machine.multi !== multi) return;
-      what(multi);
-      this.turn(machine);
+      action(multi);
+      this.runIteration(machine);
     };
-    if (machine.waiting === null) happen();
-    else machine.waiting.push(happen);
+    if (machine.pausedEvents === null) dispatch();
+    else machine.pausedEvents.push(dispatch);
   }
 
-  #answered(machine: Machine, result: ReadIndexResult): void {
-    const asked = machine.asked[result.context - 1];
-    if (asked === undefined || asked.result !== null) throw new Broken(`unexpected response to read ${result.context}`);
-    asked.result = result;
+  #onReadResult(machine: SimulatedRaftNode, result: ReadIndexResult): void {
+    const pendingRead = machine.reads[result.context - 1];
+    if (pendingRead === undefined || pendingRead.result !== null)
+      throw new RaftViolation(`unexpected response to read ${result.context}`);
+    pendingRead.result = result;
     if (!result.refused) this.reads++;
-    if (!result.refused && result.index < asked.floor)
-      throw new Broken(`stale read at ${asked.at}: index ${result.index}, but ${asked.floor} was already committed`);
+    if (!result.refused && result.index < pendingRead.minIndex)
+      throw new RaftViolation(
+        `stale read at ${pendingRead.node}: index ${result.index}, but ${pendingRead.minIndex} was already committed`,
+      );
   }
 
   protected after(ms: number, run: () => void): void {
@@ -299,6 +309,6 @@ export class Cores {
 }
 
 /** Name of the link between two nodes. */
-export function pair(a: NodeId, b: NodeId): string {
+export function linkKey(a: NodeId, b: NodeId): string {
   return a < b ? `${a}-${b}` : `${b}-${a}`;
 }

@@ -24,9 +24,9 @@ import { seededRandom } from '../simulation/time.js';
 /** The group of all tests. */
 export const GROUP = 'g';
 /** Kind of the entries that tests propose. */
-const WORD = 16;
+const TEXT_ENTRY_KIND = 16;
 
-export interface CoreOptions {
+export interface RaftHarnessOptions {
   readonly id?: NodeId;
   readonly members?: readonly NodeId[];
   readonly configuration?: Configuration;
@@ -44,7 +44,7 @@ export interface CoreOptions {
   readonly seed?: number;
 }
 
-export class Core {
+export class RaftHarness {
   readonly id: NodeId;
   readonly raft: RaftGroup;
   now = 10_000;
@@ -63,7 +63,7 @@ export class Core {
   readonly saving: LogWrite[] = [];
   #round = 0;
 
-  constructor(options: CoreOptions = {}) {
+  constructor(options: RaftHarnessOptions = {}) {
     const members = options.members ?? ['n1', 'n2', 'n3'];
     this.id = options.id ?? 'n1';
     const runs = options.runs ?? logOf(options.log ?? []);
@@ -75,46 +75,46 @@ export class Core {
       settings: { ...DEFAULT_RAFT_SETTINGS, ...options.settings },
       random: seededRandom(options.seed ?? 1),
       hardState: options.hardState ?? { term: lastTerm, vote: '' },
-      batches: runs.map((run) => ({ ...run, bytes: null, location: run.bytes })),
+      batches: runs.map((entryBatch) => ({ ...entryBatch, bytes: null, location: entryBatch.bytes })),
       configurations: options.configurations ?? [],
       checkpoint: options.start ?? null,
       repairing: options.repairing ?? false,
       now: this.now,
     });
-    this.#collect();
+    this.#collectOutput();
   }
 
   // --- what happens to it ---
 
-  hear(from: NodeId, message: GroupMessage): this {
+  receive(from: NodeId, message: GroupMessage): this {
     this.raft.receive(from, message, this.#round + 1, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   /** A heartbeat of `from`. Returns what the answer says of this group. */
   heartbeat(from: NodeId, term: number, commit = 0, time = 0): number | null {
     const stray = this.raft.onHeartbeat(from, term, commit, time, this.now);
-    this.#collect();
+    this.#collectOutput();
     return stray;
   }
 
   link(...peers: NodeId[]): this {
     for (const peer of peers) this.raft.onConnected(peer, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   unlink(peer: NodeId): this {
     this.raft.onDisconnected(peer, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   /** Lets time pass; timers that run out do so at their time. */
-  pass(ms: number): this {
+  advance(ms: number): this {
     const end = this.now + ms;
     while (this.raft.deadline() <= end) {
       this.now = Math.max(this.now, this.raft.deadline());
       this.raft.tick(this.now);
-      this.#collect();
+      this.#collectOutput();
     }
     this.now = end;
     return this;
@@ -122,19 +122,19 @@ export class Core {
 
   /** Lets the election timer run out. */
   timeOut(): this {
-    return this.pass(this.raft.deadline() - this.now);
+    return this.advance(this.raft.deadline() - this.now);
   }
 
-  propose(...words: string[]): number | string {
-    const result = this.raft.propose(words.map(word), this.now);
-    this.#collect();
+  propose(...payloads: string[]): number | string {
+    const result = this.raft.propose(payloads.map(textEntry), this.now);
+    this.#collectOutput();
     return result;
   }
 
   /** Asks for a read; its result comes to `reads`. */
   read(context: number): this {
     this.raft.requestReadIndex(context, this.#round + 1, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   /** Cluster time as it knows it. */
@@ -143,9 +143,9 @@ export class Core {
   }
 
   /** Says what the group is to become. */
-  aim(voters: readonly NodeId[], learners: readonly NodeId[] = []): this {
+  setTarget(voters: readonly NodeId[], learners: readonly NodeId[] = []): this {
     this.raft.setTargetMembers({ voters, learners }, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   /** Whom it would hand over to. */
@@ -154,9 +154,9 @@ export class Core {
   }
 
   transfer(to: NodeId): boolean {
-    const begun = this.raft.transferLeadership(to, this.now);
-    this.#collect();
-    return begun;
+    const started = this.raft.transferLeadership(to, this.now);
+    this.#collectOutput();
+    return started;
   }
 
   /** Sends a heartbeat round to all of `peers`; returns its number and what it told each. */
@@ -166,10 +166,10 @@ export class Core {
   }
 
   /** `from` answers a round, the last one if nothing is said, sent just now. */
-  answerRound(from: NodeId, options: { round?: number; sentAt?: number; stray?: number } = {}): this {
+  replyToRound(from: NodeId, options: { round?: number; sentAt?: number; stray?: number } = {}): this {
     const { round = this.#round, sentAt = this.now, stray = null } = options;
     this.raft.onHeartbeatReply(from, round, sentAt, stray, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   // --- its disk ---
@@ -185,9 +185,9 @@ export class Core {
   finishSave(): this {
     const save = this.saving.shift();
     if (save === undefined) throw new Error('no write is pending');
-    for (const run of save.batches) run.location = run.bytes;
+    for (const entryBatch of save.batches) entryBatch.location = entryBatch.bytes;
     this.raft.onWriteDurable(save.sequence, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   /** Everything becomes durable. */
@@ -198,49 +198,49 @@ export class Core {
 
   /** Reads from disk what it asked for, all or as many as said. */
   load(count = this.loads.length): this {
-    for (const run of this.loads.splice(0, count)) {
-      this.raft.onBatchLoaded(run, run.location as Buffer, this.now);
-      this.#collect();
+    for (const entryBatch of this.loads.splice(0, count)) {
+      this.raft.onBatchLoaded(entryBatch, entryBatch.location as Buffer, this.now);
+      this.#collectOutput();
     }
     return this;
   }
 
   /** A snapshot as of `index`, whose last entry is of `term`, counts. */
-  install(index: number, term: number, more: Partial<RaftSnapshot> = {}): boolean {
+  install(index: number, term: number, overrides: Partial<RaftSnapshot> = {}): boolean {
     const { configuration } = this.raft.view();
     const installed = this.raft.installSnapshot(
-      { index, term, time: 0, configuration, leaderTerm: term, ...more },
+      { index, term, time: 0, configuration, leaderTerm: term, ...overrides },
       this.now,
     );
-    this.#collect();
+    this.#collectOutput();
     return installed;
   }
 
   /** What it wanted sent to `peer` is there. */
   snapshotSent(peer: NodeId, index: number): this {
     this.raft.onSnapshotSent(peer, index, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   snapshotFailed(peer: NodeId): this {
     this.raft.onSnapshotFailed(peer, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   /** A checkpoint as of what is applied is flushed, and the log up to `index` goes. */
   compact(index: number): this {
     this.raft.compact(index, Math.max(index, this.raft.view().snapshot));
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   repairTerm(term: number): this {
     this.raft.enterRepairTerm(term, this.now);
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   repairDone(): this {
     this.raft.endRepair();
-    return this.#collect();
+    return this.#collectOutput();
   }
 
   /** Everything that is committed has been applied. */
@@ -253,14 +253,14 @@ export class Core {
 
   /** Takes what was sent of one kind, to one peer or to all. */
   take<K extends GroupMessage['kind']>(kind: K, to?: NodeId): Extract<GroupMessage, { kind: K }>[] {
-    const wanted = (one: OutgoingMessage) => one.message.kind === kind && (to === undefined || one.to === to);
-    const taken = this.sent.filter(wanted);
-    this.sent = this.sent.filter((one) => !wanted(one));
+    const matches = (item: OutgoingMessage) => item.message.kind === kind && (to === undefined || item.to === to);
+    const taken = this.sent.filter(matches);
+    this.sent = this.sent.filter((item) => !matches(item));
     return taken.map(({ message }) => message as Extract<GroupMessage, { kind: K }>);
   }
 
   /** The one message of a kind to a peer. */
-  only<K extends GroupMessage['kind']>(kind: K, to?: NodeId): Extract<GroupMessage, { kind: K }> {
+  takeOne<K extends GroupMessage['kind']>(kind: K, to?: NodeId): Extract<GroupMessage, { kind: K }> {
     const taken = this.take(kind, to);
     expect(taken, `sent ${kind} messages`).to.have.length(1);
     return taken[0] as Extract<GroupMessage, { kind: K }>;
@@ -276,7 +276,7 @@ export class Core {
     return this.raft.view().role;
   }
 
-  #collect(): this {
+  #collectOutput(): this {
     const { messages, reads, loads, snapshots, repaired, changed } = this.raft.takeOutbox();
     this.snapshots.push(...snapshots);
     if (repaired) this.repaired++;
@@ -290,13 +290,13 @@ export class Core {
 }
 
 /** A replica that leads its next term, its no-op on its disk but on no other; nothing it sent until then is kept. */
-export function leader(options: CoreOptions = {}): Core {
-  const core = new Core(options);
-  const peers = others(core);
+export function newLeader(options: RaftHarnessOptions = {}): RaftHarness {
+  const core = new RaftHarness(options);
+  const peers = peersOf(core);
   core.link(...peers).timeOut();
-  for (const peer of peers) core.hear(peer, grant(core.raft.term + 1, true));
+  for (const peer of peers) core.receive(peer, grantVote(core.raft.term + 1, true));
   core.sync();
-  for (const peer of peers) core.hear(peer, grant(core.raft.term));
+  for (const peer of peers) core.receive(peer, grantVote(core.raft.term));
   expect(core.role).to.equal('leader');
   core.sync();
   core.sent = [];
@@ -304,18 +304,18 @@ export function leader(options: CoreOptions = {}): Core {
 }
 
 /** A leader whose no-op everyone holds and knows to be committed. */
-export function settledLeader(options: CoreOptions = {}): Core {
-  const core = leader(options);
-  for (const peer of others(core)) core.hear(peer, ack(core.raft.term, core.raft.log.last));
+export function settledLeader(options: RaftHarnessOptions = {}): RaftHarness {
+  const core = newLeader(options);
+  for (const peer of peersOf(core)) core.receive(peer, ack(core.raft.term, core.raft.log.last));
   core.apply();
   core.sent = [];
   return core;
 }
 
 /** A follower of `from` that has heard from it just now. */
-export function follower(from: NodeId, options: CoreOptions = {}): Core {
-  const core = new Core(options);
-  core.link(...others(core));
+export function follower(from: NodeId, options: RaftHarnessOptions = {}): RaftHarness {
+  const core = new RaftHarness(options);
+  core.link(...peersOf(core));
   core.heartbeat(from, core.raft.term === 0 ? 1 : core.raft.term);
   core.sync();
   core.sent = [];
@@ -323,18 +323,24 @@ export function follower(from: NodeId, options: CoreOptions = {}): Core {
 }
 
 /** Makes an entry of a word. */
-export function word(text: string): Proposal {
-  return { kind: WORD, payload: Buffer.from(text) };
+export function textEntry(text: string): Proposal {
+  return { kind: TEXT_ENTRY_KIND, payload: Buffer.from(text) };
 }
 
 /** A checkpoint of the usual three as of an entry. */
-export function checkpoint(index: number, term: number, more: Partial<RaftCheckpoint> = {}): RaftCheckpoint {
-  return { index, term, time: 0, configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] }, ...more };
+export function checkpoint(index: number, term: number, overrides: Partial<RaftCheckpoint> = {}): RaftCheckpoint {
+  return {
+    index,
+    term,
+    time: 0,
+    configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] },
+    ...overrides,
+  };
 }
 
 /** A run of words. */
-export function run(term: number, first: number, words: readonly string[], time = 0): EntryBatch {
-  return encodeEntryBatch(GROUP, term, first, time, words.map(word));
+export function entryBatch(term: number, first: number, payloads: readonly string[], time = 0): EntryBatch {
+  return encodeEntryBatch(GROUP, term, first, time, payloads.map(textEntry));
 }
 
 /** One run for each entry of these terms. */
@@ -352,16 +358,16 @@ export function append(
   runs: readonly EntryBatch[] = [],
   commit = 0,
 ): AppendRequest {
-  const bytes = runs.map((one) => one.bytes ?? Buffer.alloc(0));
+  const bytes = runs.map((item) => item.bytes ?? Buffer.alloc(0));
   return { kind: 'append', group: GROUP, term, previousIndex, previousTerm, commit, runs: bytes };
 }
 
 export function ack(term: number, match: number): AppendReply {
-  return replyOf(term, false, match, 0, 0);
+  return appendReply(term, false, match, 0, 0);
 }
 
 export function reject(term: number, match: number, hintIndex: number, hintTerm: number): AppendReply {
-  return replyOf(term, true, match, hintIndex, hintTerm);
+  return appendReply(term, true, match, hintIndex, hintTerm);
 }
 
 /** The same answer of a replica under repair. */
@@ -369,7 +375,7 @@ export function repairing(reply: AppendReply): AppendReply {
   return { ...reply, repairing: true };
 }
 
-export function request(
+export function voteRequest(
   term: number,
   lastIndex: number,
   lastTerm: number,
@@ -379,25 +385,25 @@ export function request(
   return { kind: 'vote_request', group: GROUP, term, pre, lastIndex, lastTerm, transfer };
 }
 
-export function grant(term: number, pre = false): VoteReply {
+export function grantVote(term: number, pre = false): VoteReply {
   return { kind: 'vote_reply', group: GROUP, term, pre, granted: true };
 }
 
-export function refuse(term: number, pre = false): VoteReply {
+export function refuseVote(term: number, pre = false): VoteReply {
   return { kind: 'vote_reply', group: GROUP, term, pre, granted: false };
 }
 
 /** Index of the last entry of an append, or of what it follows. */
-export function endOf(message: AppendRequest): number {
+export function lastIndexIn(message: AppendRequest): number {
   const last = message.runs.at(-1);
   return last === undefined ? message.previousIndex : lastIndexOf(decodeEntryBatch(last));
 }
 
-function others(core: Core): NodeId[] {
+function peersOf(core: RaftHarness): NodeId[] {
   const { voters, outgoing, learners } = core.raft.view().configuration;
   return [...new Set([...voters, ...outgoing, ...learners])].filter((id) => id !== core.id);
 }
 
-function replyOf(term: number, rejected: boolean, match: number, hintIndex: number, hintTerm: number): AppendReply {
+function appendReply(term: number, rejected: boolean, match: number, hintIndex: number, hintTerm: number): AppendReply {
   return { kind: 'append_reply', group: GROUP, term, rejected, match, hintIndex, hintTerm, repairing: false };
 }

@@ -3,10 +3,10 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { RaftLog } from '../../node/raft/log.js';
 import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
-import { run } from './raft-harness.js';
+import { entryBatch } from './raft-harness.js';
 
 /** What can be done to both. */
-export type Command =
+export type LogCommand =
   | { readonly do: 'append'; readonly term: number; readonly sizes: readonly number[] }
   | { readonly do: 'truncate'; readonly at: number }
   | { readonly do: 'compact'; readonly at: number }
@@ -17,7 +17,7 @@ export type Command =
   | { readonly do: 'load'; readonly at: number }
   | { readonly do: 'slice'; readonly at: number; readonly bytes: number; readonly runs: number };
 
-export const command: fc.Arbitrary<Command> = fc.oneof(
+export const anyLogCommand: fc.Arbitrary<LogCommand> = fc.oneof(
   {
     weight: 4,
     arbitrary: fc.record({
@@ -48,10 +48,10 @@ export const command: fc.Arbitrary<Command> = fc.oneof(
 );
 
 /** A log, the plain array beside it, and a disk. */
-export class Pair {
+export class LogWithModel {
   readonly log: RaftLog;
   /** Index 0 is entry 1. */
-  readonly model: { term: number; what: string }[] = [];
+  readonly model: { term: number; payload: string }[] = [];
   durable = 0;
   applied = 0;
   /** What lies at or below it is purged. */
@@ -59,26 +59,26 @@ export class Pair {
   #unsaved: EntryBatch[] = [];
   /** What is being written: runs, and up to where it proves the log. */
   #saving: { runs: { run: EntryBatch; bytes: Buffer }[]; last: number } | null = null;
-  #number = 0;
+  #entryCount = 0;
 
   constructor(cacheMax: number) {
     this.log = new RaftLog([], cacheMax, 200);
   }
 
-  do(one: Command): void {
+  do(command: LogCommand): void {
     const { log, model } = this;
-    switch (one.do) {
+    switch (command.do) {
       case 'append': {
-        const term = log.lastTerm + one.term + (log.last === 0 ? 1 : 0);
-        const words = one.sizes.map((size) => `${++this.#number}${'.'.repeat(size)}`);
-        const appended = run(term, log.last + 1, words, this.#number);
+        const term = log.lastTerm + command.term + (log.last === 0 ? 1 : 0);
+        const payloads = command.sizes.map((size) => `${++this.#entryCount}${'.'.repeat(size)}`);
+        const appended = entryBatch(term, log.last + 1, payloads, this.#entryCount);
         log.append(appended);
         this.#unsaved.push(appended);
-        for (const what of words) model.push({ term, what });
+        for (const payload of payloads) model.push({ term, payload });
         break;
       }
       case 'truncate': {
-        const index = this.applied + 1 + one.at;
+        const index = this.applied + 1 + command.at;
         if (index > log.last || index <= this.start) return;
         log.truncate(index);
         model.length = index - 1;
@@ -88,15 +88,15 @@ export class Pair {
         break;
       }
       case 'compact': {
-        log.compact(Math.min(one.at, this.applied));
+        log.compact(Math.min(command.at, this.applied));
         expect(log.start.index, 'compaction does not exceed the requested or applied index').to.be.at.most(
-          Math.max(this.start, Math.min(one.at, this.applied)),
+          Math.max(this.start, Math.min(command.at, this.applied)),
         );
         this.start = log.start.index;
         break;
       }
       case 'begin':
-        this.#begin(this.applied + 1 + one.at, one.agrees);
+        this.#installSnapshot(this.applied + 1 + command.at, command.agrees);
         break;
       case 'save':
         if (this.#saving !== null) return;
@@ -118,30 +118,32 @@ export class Pair {
         log.evict(this.applied);
         break;
       case 'load': {
-        const found = log.batchAt(one.at);
+        const found = log.batchAt(command.at);
         if (found?.bytes === null) expect(log.load(found, found.location as Buffer)).to.equal(true);
         break;
       }
       case 'slice':
-        this.#slice(1 + (one.at % (log.last + 1)), one.bytes, one.runs);
+        this.#checkSlice(1 + (command.at % (log.last + 1)), command.bytes, command.runs);
         break;
     }
-    this.#compare();
+    this.#compareWithModel();
   }
 
   // A checkpoint of another as of `index`: of the entry that is here, or of one of a later term.
-  #begin(index: number, agrees: boolean): void {
+  #installSnapshot(index: number, agrees: boolean): void {
     const { log, model } = this;
-    const here = log.termAt(index);
-    const term = agrees && here !== undefined ? here : log.lastTerm + 1;
-    expect(log.moveStart({ index, term }), 'later entries are kept only if the terms match').to.equal(term === here);
+    const localTerm = log.termAt(index);
+    const term = agrees && localTerm !== undefined ? localTerm : log.lastTerm + 1;
+    expect(log.moveStart({ index, term }), 'later entries are kept only if the terms match').to.equal(
+      term === localTerm,
+    );
     this.start = index;
     this.applied = index;
-    this.durable = Math.max(index, term === here ? this.durable : 0);
-    while (model.length < index) model.push({ term, what: '' });
-    if (term !== here) {
+    this.durable = Math.max(index, term === localTerm ? this.durable : 0);
+    while (model.length < index) model.push({ term, payload: '' });
+    if (term !== localTerm) {
       model.length = index;
-      model[index - 1] = { term, what: '' };
+      model[index - 1] = { term, payload: '' };
       if (this.#saving !== null) this.#saving.last = Math.min(this.#saving.last, index);
     }
     this.#unsaved = this.#unsaved.filter((unsaved) => log.contains(unsaved));
@@ -149,29 +151,31 @@ export class Pair {
     if (first !== undefined && first.first <= index) this.#unsaved[0] = log.trimFirstBatch();
   }
 
-  #slice(from: number, bytes_max: number, runs_max: number): void {
+  #checkSlice(from: number, bytes_max: number, runs_max: number): void {
     if (from > this.log.last || from <= this.start) return;
     const { batches, bytes, last, missing } = this.log.slice(from, bytes_max, runs_max);
     expect(batches.length === 0, 'returns either entry batches or missing batches').to.equal(missing.length > 0);
     if (missing.length > 0) {
       expect(this.log.batchAt(from)).to.equal(missing[0]);
-      for (const one of missing) expect(one.bytes).to.equal(null);
+      for (const batch of missing) expect(batch.bytes).to.equal(null);
       return;
     }
     expect(batches.length).to.be.at.most(runs_max);
     if (batches.length > 1) expect(bytes).to.be.at.most(bytes_max);
-    expect(bytes).to.equal(batches.reduce((sum, one) => sum + one.length, 0));
+    expect(bytes).to.equal(batches.reduce((sum, batch) => sum + batch.length, 0));
     let next = from;
-    for (const one of batches) {
-      expect(decodeEntryBatch(one).first, 'a slice from the middle of a batch starts at the requested index').to.equal(
-        next,
-      );
-      for (const what of wordsOf(decodeEntryBatch(one))) expect(what).to.equal(this.model[next++ - 1]?.what);
+    for (const batch of batches) {
+      expect(
+        decodeEntryBatch(batch).first,
+        'a slice from the middle of a batch starts at the requested index',
+      ).to.equal(next);
+      for (const payload of decodePayloads(decodeEntryBatch(batch)))
+        expect(payload).to.equal(this.model[next++ - 1]?.payload);
     }
     expect(last).to.equal(next - 1);
   }
 
-  #compare(): void {
+  #compareWithModel(): void {
     const { log, model } = this;
     expect(log.last).to.equal(model.length);
     expect(log.lastTerm).to.equal(model.at(-1)?.term ?? 0);
@@ -183,27 +187,27 @@ export class Pair {
     }
     let cached = 0;
     for (let index = log.first; index <= log.last; ) {
-      const one = log.batchAt(index);
-      if (one === undefined) throw new Error(`no entry batch at ${index}`);
-      if (index > log.first) expect(one.first).to.equal(index);
-      expect(log.contains(one)).to.equal(true);
-      if (one.bytes === null) expect(one.location, 'an evicted batch must be on disk').not.to.equal(null);
+      const batch = log.batchAt(index);
+      if (batch === undefined) throw new Error(`no entry batch at ${index}`);
+      if (index > log.first) expect(batch.first).to.equal(index);
+      expect(log.contains(batch)).to.equal(true);
+      if (batch.bytes === null) expect(batch.location, 'an evicted batch must be on disk').not.to.equal(null);
       else {
-        const words = wordsOf(one).slice(index - one.first);
-        expect(words).to.deep.equal(model.slice(index - 1, lastIndexOf(one)).map(({ what }) => what));
-        cached += one.bytes.length;
+        const payloads = decodePayloads(batch).slice(index - batch.first);
+        expect(payloads).to.deep.equal(model.slice(index - 1, lastIndexOf(batch)).map(({ payload }) => payload));
+        cached += batch.bytes.length;
       }
-      index = lastIndexOf(one) + 1;
+      index = lastIndexOf(batch) + 1;
     }
     expect(log.cachedBytes, 'bytes in memory').to.equal(cached);
   }
 }
 
 /** The entries of a run. */
-export function wordsOf(one: EntryBatch): string[] {
-  const words: string[] = [];
-  forEachEntry(one.bytes ?? Buffer.alloc(0), one.first, lastIndexOf(one), (_, entry) =>
-    words.push(entry.toString('utf8', 1)),
+export function decodePayloads(batch: EntryBatch): string[] {
+  const payloads: string[] = [];
+  forEachEntry(batch.bytes ?? Buffer.alloc(0), batch.first, lastIndexOf(batch), (_, entry) =>
+    payloads.push(entry.toString('utf8', 1)),
   );
-  return words;
+  return payloads;
 }

@@ -4,11 +4,11 @@ import fc from 'fast-check';
 import { RaftLog } from '../../node/raft/log.js';
 import { decodeEntryBatch, type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../node/raft/run.js';
 import { InvariantError } from '../../node/raft/types.js';
-import { append, follower, logOf, run, settledLeader, word } from './raft-harness.js';
-import { type Command, command, Pair, wordsOf } from './raft-log-pair.js';
+import { append, entryBatch, follower, logOf, settledLeader, textEntry } from './raft-harness.js';
+import { anyLogCommand, decodePayloads, type LogCommand, LogWithModel } from './raft-log-pair.js';
 
 /** A run that reaches behind the start loses all that lies there. */
-const CUT_BACK_TO_THE_START: Command[] = [
+const TRUNCATE_TO_START: LogCommand[] = [
   { do: 'append', term: 0, sizes: [0, 0] },
   { do: 'save' },
   { do: 'begin', at: 0, agrees: true },
@@ -19,33 +19,33 @@ describe('RaftLog', () => {
   it('matches a plain array under random appends, truncations, writes, evictions and loads', () => {
     fc.assert(
       fc.property(
-        fc.array(command, { minLength: 1, maxLength: 60 }),
+        fc.array(anyLogCommand, { minLength: 1, maxLength: 60 }),
         fc.constantFrom(0, 150, 1 << 20),
         (commands, cacheMax) => {
-          const pair = new Pair(cacheMax);
-          for (const one of commands) pair.do(one);
+          const subject = new LogWithModel(cacheMax);
+          for (const item of commands) subject.do(item);
         },
       ),
-      { numRuns: 500, examples: [[CUT_BACK_TO_THE_START, 0]] },
+      { numRuns: 500, examples: [[TRUNCATE_TO_START, 0]] },
     );
   });
 
   it('retains little more memory than it accounts for, even if other small buffers are allocated in between', () => {
-    const leads = settledLeader();
-    const follows = follower('n2');
-    const logs = [leads, follows].map(({ raft }) => raft.log);
-    const beside: Buffer[] = [];
+    const leaderCore = settledLeader();
+    const followerCore = follower('n2');
+    const logs = [leaderCore, followerCore].map(({ raft }) => raft.log);
+    const otherBuffers: Buffer[] = [];
     for (let i = 0; i < 2000; i++) {
-      leads.raft.propose([word('some words')], leads.now);
-      const { bytes } = run(1, i + 1, ['some words']);
-      beside.push(Buffer.allocUnsafe(3000));
-      follows.hear('n2', { ...append(1, i, Math.min(i, 1)), runs: [Buffer.from(bytes ?? [])] });
+      leaderCore.raft.propose([textEntry('some words')], leaderCore.now);
+      const { bytes } = entryBatch(1, i + 1, ['some words']);
+      otherBuffers.push(Buffer.allocUnsafe(3000));
+      followerCore.receive('n2', { ...append(1, i, Math.min(i, 1)), runs: [Buffer.from(bytes ?? [])] });
     }
-    const pieces = new Set<ArrayBufferLike>();
+    const arrayBuffers = new Set<ArrayBufferLike>();
     for (const log of logs)
       for (let at = log.batchAt(log.last); at !== undefined; at = log.batchAt(at.first - 1))
-        if (at.bytes !== null) pieces.add(at.bytes.buffer);
-    const held = [...pieces].reduce((sum, { byteLength }) => sum + byteLength, 0);
+        if (at.bytes !== null) arrayBuffers.add(at.bytes.buffer);
+    const held = [...arrayBuffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
     expect(held).to.be.below(2 * logs.reduce((sum, { cachedBytes }) => sum + cachedBytes, 0) + 100_000);
   });
 
@@ -83,24 +83,27 @@ describe('RaftLog', () => {
     expect(begin(logOf([1, 2, 2, 3], 4), 6, 2), 'the term before the first batch is unknown').to.deep.equal([
       4, 1, 7, 7,
     ]);
-    expect(begin([run(2, 4, ['a', 'b', 'c', 'd'])], 6, 2)).to.deep.equal([6, 2, 7, 7]);
+    expect(begin([entryBatch(2, 4, ['a', 'b', 'c', 'd'])], 6, 2)).to.deep.equal([6, 2, 7, 7]);
     expect(() => begin(logOf([1], 4), 2, 1), 'a gap').to.throw(InvariantError);
     expect(() => begin(logOf([1, 1]), 2, 2), 'a conflicting entry').to.throw(InvariantError);
     expect(() => begin(logOf([1, 1]), 3, 1), 'the log ends before the checkpoint').to.throw(InvariantError);
   });
 
   it('keeps an entry batch that the checkpoint covers only partly, and reloads it from disk', () => {
-    const whole = run(2, 4, ['a', 'b', 'c', 'd']);
+    const whole = entryBatch(2, 4, ['a', 'b', 'c', 'd']);
     const log = new RaftLog([{ ...whole, bytes: null, location: 'somewhere' }], 0, 1 << 20, { index: 5, term: 2 });
     expect([log.termAt(4), log.termAt(5), log.termAt(6)]).to.deep.equal([undefined, 2, 2]);
     const { missing } = log.slice(6, 1000, 1);
     expect(log.load(missing[0] as EntryBatch, whole.bytes as Buffer)).to.equal(true);
-    expect(log.slice(6, 1000, 1).batches.map((bytes) => wordsOf(decodeEntryBatch(bytes)))).to.deep.equal([['c', 'd']]);
+    expect(log.slice(6, 1000, 1).batches.map((bytes) => decodePayloads(decodeEntryBatch(bytes)))).to.deep.equal([
+      ['c', 'd'],
+    ]);
   });
 
   it('compacts only whole, durable entry batches', () => {
     const log = new RaftLog([], 1 << 20, 0);
-    for (const one of [run(1, 1, ['a', 'b']), run(1, 3, ['c', 'd']), run(2, 5, ['e'])]) log.append(one);
+    for (const item of [entryBatch(1, 1, ['a', 'b']), entryBatch(1, 3, ['c', 'd']), entryBatch(2, 5, ['e'])])
+      log.append(item);
     log.compact(5);
     expect(log.start.index, 'nothing is durable').to.equal(0);
     log.markDurable(4);
@@ -115,9 +118,9 @@ describe('RaftLog', () => {
   it('evicts durable but unapplied entries from memory while applying is paused', () => {
     const log = new RaftLog([], 100, 0);
     for (let index = 1; index <= 6; index++) {
-      const one = run(1, index, ['0123456789']);
-      one.location = one.bytes;
-      log.append(one);
+      const item = entryBatch(1, index, ['0123456789']);
+      item.location = item.bytes;
+      log.append(item);
     }
     log.markDurable(5);
     log.evict(Number.POSITIVE_INFINITY);
@@ -126,9 +129,9 @@ describe('RaftLog', () => {
 
   it('rejects an append with a gap, an overlap or a lower term', () => {
     const log = new RaftLog([], 1 << 20, 1 << 20);
-    log.append(run(2, 1, ['a', 'b']));
-    for (const wrong of [run(2, 2, ['x']), run(2, 4, ['x']), run(1, 3, ['x'])])
-      expect(() => log.append(wrong)).to.throw('cannot append');
+    log.append(entryBatch(2, 1, ['a', 'b']));
+    for (const invalid of [entryBatch(2, 2, ['x']), entryBatch(2, 4, ['x']), entryBatch(1, 3, ['x'])])
+      expect(() => log.append(invalid)).to.throw('cannot append');
   });
 
   it('rejects data from disk that is not the requested entry batch', () => {
@@ -141,37 +144,37 @@ describe('RaftLog', () => {
       0,
       0,
     );
-    const asked = log.batchAt(1) as EntryBatch;
-    expect(() => log.load(asked, second.bytes as Buffer)).to.throw(EntryBatchError);
+    const requested = log.batchAt(1) as EntryBatch;
+    expect(() => log.load(requested, second.bytes as Buffer)).to.throw(EntryBatchError);
     expect(() =>
-      log.load(asked, encodeEntryBatch('other', 1, 1, 0, [{ kind: 0, payload: Buffer.alloc(0) }]).bytes as Buffer),
+      log.load(requested, encodeEntryBatch('other', 1, 1, 0, [{ kind: 0, payload: Buffer.alloc(0) }]).bytes as Buffer),
     ).to.throw(EntryBatchError);
-    expect(log.load(asked, first.bytes as Buffer)).to.equal(true);
+    expect(log.load(requested, first.bytes as Buffer)).to.equal(true);
   });
 
   it('ignores data from disk for an entry batch that has since been truncated', () => {
-    const first = run(1, 1, ['a']);
+    const first = entryBatch(1, 1, ['a']);
     const log = new RaftLog([{ ...first, bytes: null, location: 'somewhere' }], 0, 0);
-    const asked = log.batchAt(1) as EntryBatch;
+    const requested = log.batchAt(1) as EntryBatch;
     log.truncate(1);
-    log.append(run(2, 1, ['b']));
-    expect(log.load(asked, first.bytes as Buffer)).to.equal(false);
+    log.append(entryBatch(2, 1, ['b']));
+    expect(log.load(requested, first.bytes as Buffer)).to.equal(false);
     expect(log.termAt(1)).to.equal(2);
   });
 
   it('reloads only the entries of a partly truncated batch that are still in the log', () => {
-    const whole = run(1, 1, ['a', 'b', 'c']);
+    const whole = entryBatch(1, 1, ['a', 'b', 'c']);
     const log = new RaftLog([{ ...whole, bytes: null, location: 'somewhere' }], 0, 0);
     log.truncate(3);
-    log.append(run(2, 3, ['d']));
-    const cut = log.batchAt(1) as EntryBatch;
-    expect(log.load(cut, whole.bytes as Buffer)).to.equal(true);
-    expect(wordsOf(cut)).to.deep.equal(['a', 'b']);
+    log.append(entryBatch(2, 3, ['d']));
+    const truncated = log.batchAt(1) as EntryBatch;
+    expect(log.load(truncated, whole.bytes as Buffer)).to.equal(true);
+    expect(decodePayloads(truncated)).to.deep.equal(['a', 'b']);
   });
 
   it('can evict an entry batch that was partly truncated while it was being written', () => {
     const log = new RaftLog([], 0, 0);
-    const written = run(1, 1, ['a', 'b', 'c']);
+    const written = entryBatch(1, 1, ['a', 'b', 'c']);
     log.append(written);
     log.truncate(3);
     written.location = 'somewhere';
@@ -184,9 +187,9 @@ describe('RaftLog', () => {
   it('evicts only entries that are durable, applied and above the cache limit', () => {
     const log = new RaftLog([], 100, 0);
     for (let index = 1; index <= 6; index++) {
-      const one = run(1, index, ['0123456789']);
-      one.location = 'somewhere';
-      log.append(one);
+      const item = entryBatch(1, index, ['0123456789']);
+      item.location = 'somewhere';
+      log.append(item);
     }
     const inMemory = () => [1, 2, 3, 4, 5, 6].filter((index) => log.batchAt(index)?.bytes != null);
     log.evict(6);
@@ -202,17 +205,17 @@ describe('RaftLog', () => {
   it('bounds the memory of reloaded entries, and does not evict recent entries for them', () => {
     const log = new RaftLog([], 150, 100);
     for (let index = 1; index <= 20; index++) {
-      const one = run(1, index, ['0123456789']);
-      one.location = one.bytes;
-      log.append(one);
+      const item = entryBatch(1, index, ['0123456789']);
+      item.location = item.bytes;
+      log.append(item);
     }
     log.markDurable(20);
     log.evict(20);
     for (let index = 1; index <= 15; index++) {
-      const one = log.batchAt(index) as EntryBatch;
-      log.load(one, one.location as Buffer);
+      const item = log.batchAt(index) as EntryBatch;
+      log.load(item, item.location as Buffer);
       log.evict(20);
-      expect(one.bytes, 'the last loaded batch is in memory').not.to.equal(null);
+      expect(item.bytes, 'the last loaded batch is in memory').not.to.equal(null);
       expect(log.batchAt(20)?.bytes, 'the newest batch is in memory').not.to.equal(null);
       expect(log.cachedBytes).to.be.at.most(250);
     }
@@ -220,7 +223,7 @@ describe('RaftLog', () => {
 
   it('reports several entry batches to load from disk in one call', () => {
     const log = new RaftLog(
-      logOf([1, 1, 1, 1, 1]).map((one) => ({ ...one, bytes: null })),
+      logOf([1, 1, 1, 1, 1]).map((item) => ({ ...item, bytes: null })),
       0,
       0,
     );

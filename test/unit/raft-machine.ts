@@ -5,61 +5,61 @@ import { MultiRaft } from '../../node/raft/multi.js';
 import { forEachEntry, lastIndexOf } from '../../node/raft/run.js';
 import type { LogWrite, RandomSource, ReadIndexResult } from '../../node/raft/state.js';
 import type { Configuration, NodeId, RaftSettings } from '../../node/raft/types.js';
-import { Broken, type Witness } from './raft-checks.js';
-import { GroupDisk, type StateStore } from './raft-disk.js';
+import { type CheckedNode, RaftViolation } from './raft-checks.js';
+import { ReplicaDisk, type StoredCheckpoint } from './raft-disk.js';
 
 /** A read that was asked for. */
-export interface Asked {
-  readonly at: NodeId;
+export interface PendingRead {
+  readonly node: NodeId;
   /** What was committed when it was asked. */
-  readonly floor: number;
+  readonly minIndex: number;
   result: ReadIndexResult | null;
 }
 
-export interface MachineOptions {
+export interface RaftNodeOptions {
   readonly groups: readonly string[];
   readonly configuration: Configuration;
   readonly settings: RaftSettings;
   readonly random: RandomSource;
 }
 
-interface Saving {
+interface PendingSave {
   readonly group: RaftGroup;
   readonly save: LogWrite;
   /** As handed over: a run may be cut while it is being written. */
   readonly bytes: (Buffer | null)[];
 }
 
-export class Machine implements Witness {
+export class SimulatedRaftNode implements CheckedNode {
   readonly id: NodeId;
-  readonly disk = new Map<string, GroupDisk>();
+  readonly disk = new Map<string, ReplicaDisk>();
   /** null while the process is down. */
   multi: MultiRaft | null = null;
   /** How long a write takes; Infinity: it hangs. */
   disk_ms = 1;
   savedAt = Number.POSITIVE_INFINITY;
   /** What has come to it while it stood still, in order; null while it runs. */
-  waiting: (() => void)[] | null = null;
+  pausedEvents: (() => void)[] | null = null;
   /** Reads of its present life: as with real nodes, each life counts its contexts from 1. */
-  asked: Asked[] = [];
-  readonly #options: MachineOptions;
-  #saving: Saving[] = [];
+  reads: PendingRead[] = [];
+  readonly #options: RaftNodeOptions;
+  #saving: PendingSave[] = [];
   /** By group: all entries applied, from index 1 on. */
   readonly #states = new Map<string, string[]>();
   /** Groups that wait for rows of a snapshot: they apply nothing meanwhile. */
   readonly #suspended = new Set<string>();
   /** Checkpoints on their way to the disk. */
-  readonly #flushing = new Map<string, StateStore>();
+  readonly #flushing = new Map<string, StoredCheckpoint>();
 
-  constructor(id: NodeId, options: MachineOptions) {
+  constructor(id: NodeId, options: RaftNodeOptions) {
     this.id = id;
     this.#options = options;
-    for (const group of options.groups) this.disk.set(group, new GroupDisk());
+    for (const group of options.groups) this.disk.set(group, new ReplicaDisk());
   }
 
   start(now: number): void {
     this.multi = new MultiRaft(this.id, this.#options.settings);
-    this.asked = [];
+    this.reads = [];
     for (const group of this.#options.groups) this.multi.add(this.#recover(group, now));
   }
 
@@ -70,7 +70,7 @@ export class Machine implements Witness {
       for (const [group, checkpoint] of this.#flushing) this.diskOf(group).checkpoint = checkpoint;
     }
     this.multi = null;
-    this.waiting = null;
+    this.pausedEvents = null;
     this.#saving = [];
     this.#suspended.clear();
     this.#flushing.clear();
@@ -78,8 +78,8 @@ export class Machine implements Witness {
   }
 
   /** When it has something to do by itself. */
-  get due(): number {
-    if (this.waiting !== null) return Number.POSITIVE_INFINITY;
+  get nextDeadline(): number {
+    if (this.pausedEvents !== null) return Number.POSITIVE_INFINITY;
     const { nextHeartbeatAt, nextTickAt } = this.multi ?? {
       nextHeartbeatAt: Number.POSITIVE_INFINITY,
       nextTickAt: Number.POSITIVE_INFINITY,
@@ -92,24 +92,24 @@ export class Machine implements Witness {
     return this.#saving.map(({ save }) => save);
   }
 
-  diskOf(group: string): GroupDisk {
+  diskOf(group: string): ReplicaDisk {
     const disk = this.disk.get(group);
     if (disk === undefined) throw new Error(`no group ${group}`);
     return disk;
   }
 
   /** All that a group has applied. */
-  state(group: string): readonly string[] {
+  appliedEntries(group: string): readonly string[] {
     return this.#states.get(group) ?? [];
   }
 
-  setDisk(ms: number, now: number): void {
+  setDiskLatency(ms: number, now: number): void {
     this.disk_ms = ms;
     if (this.#saving.length > 0) this.savedAt = now + ms;
   }
 
   /** Begins to write what the groups want durable, unless something is being written. */
-  pump(now: number): void {
+  startWrite(now: number): void {
     if (this.#saving.length > 0) return;
     for (const group of this.multi?.groups.values() ?? []) {
       const save = group.takeWrite(now);
@@ -119,7 +119,7 @@ export class Machine implements Witness {
   }
 
   /** What was being written is durable. */
-  saved(now: number): void {
+  finishWrite(now: number): void {
     this.#write();
     this.savedAt = Number.POSITIVE_INFINITY;
     for (const { group, save } of this.#saving.splice(0)) group.onWriteDurable(save.sequence, now);
@@ -133,7 +133,7 @@ export class Machine implements Witness {
     while (!paused && state.length < raft.commit) {
       const run = raft.log.batchAt(state.length + 1);
       if (run === undefined)
-        throw new Broken(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
+        throw new RaftViolation(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
       const bytes = run.bytes ?? (run.location as Buffer);
       const { term } = run;
       forEachEntry(bytes, state.length + 1, Math.min(raft.commit, lastIndexOf(run)), (_, entry) =>
@@ -147,8 +147,8 @@ export class Machine implements Witness {
   // --- checkpoints and snapshots ------------------------------------------------------------------------------------------------------
 
   /** The state as it stands, to be flushed. null when that may not be, or would bring nothing. */
-  cut(raft: RaftGroup): StateStore | null {
-    const applied = this.state(raft.id);
+  captureCheckpoint(raft: RaftGroup): StoredCheckpoint | null {
+    const applied = this.appliedEntries(raft.id);
     const index = applied.length;
     const term = raft.log.termAt(index);
     if (index <= (this.diskOf(raft.id).checkpoint?.index ?? 0) || this.#suspended.has(raft.id)) return null;
@@ -163,19 +163,19 @@ export class Machine implements Witness {
   }
 
   /** A checkpoint is on its way to the disk. */
-  flush(group: string, checkpoint: StateStore): void {
+  startFlush(group: string, checkpoint: StoredCheckpoint): void {
     this.#flushing.set(group, checkpoint);
   }
 
   /** It is there, unless another one has taken its place: all but `tail` entries below it go. */
-  flushed(raft: RaftGroup, tail: number): void {
+  finishFlush(raft: RaftGroup, tail: number): void {
     const checkpoint = this.#flushing.get(raft.id);
     const disk = this.diskOf(raft.id);
     this.#flushing.delete(raft.id);
     if (checkpoint === undefined || checkpoint.index <= (disk.checkpoint?.index ?? 0)) return;
     disk.checkpoint = checkpoint;
     raft.compact(Math.max(0, checkpoint.index - tail), checkpoint.index);
-    disk.release(raft.log.start.index);
+    disk.compact(raft.log.start.index);
   }
 
   /** Rows of a snapshot come in. */
@@ -188,14 +188,14 @@ export class Machine implements Witness {
   }
 
   /** The rows of a snapshot are durable: they count, unless the core has gone on. */
-  install(raft: RaftGroup, checkpoint: StateStore, leaderTerm: number, now: number): boolean {
+  install(raft: RaftGroup, checkpoint: StoredCheckpoint, leaderTerm: number, now: number): boolean {
     this.#suspended.delete(raft.id);
     if (!raft.canInstall(checkpoint.index, leaderTerm)) return false;
     this.#flushing.delete(raft.id);
     this.diskOf(raft.id).checkpoint = checkpoint;
     const { index, term, time, configuration } = checkpoint;
     if (!raft.installSnapshot({ index, term, time, configuration, leaderTerm }, now))
-      throw new Broken('Raft rejected a snapshot that it had allowed');
+      throw new RaftViolation('Raft rejected a snapshot that it had allowed');
     this.#states.set(raft.id, [...checkpoint.applied]);
     return true;
   }
@@ -207,7 +207,7 @@ export class Machine implements Witness {
   #recover(group: string, now: number): RaftGroup {
     const { configuration, settings, random } = this.#options;
     const { state, checkpoint, repairing } = this.diskOf(group);
-    const batches = this.diskOf(group).recovered();
+    const batches = this.diskOf(group).recoverLog();
     this.#states.set(group, [...(checkpoint?.applied ?? [])]);
     const configurations = batches.flatMap((run) => {
       const found = readConfiguration({ ...run, bytes: run.location as Buffer });

@@ -81,13 +81,13 @@ describe('Raft replication progress of a follower', () => {
     fc.assert(
       fc.property(fc.array(event), (events) => {
         const progress = probing(3);
-        let best = 0;
-        for (const one of events) {
-          if (one.do === 'send' && progress.canSend(3, 1000)) progress.onSent(progress.next + one.count, 10, 0);
-          else if (one.do === 'ack') progress.onAcknowledged(one.match, 0);
-          else if (one.do === 'probe') progress.becomeProbe(one.next);
-          if (one.do === 'ack') best = Math.max(best, one.match);
-          expect(progress.match).to.equal(best);
+        let highestAcked = 0;
+        for (const step of events) {
+          if (step.do === 'send' && progress.canSend(3, 1000)) progress.onSent(progress.next + step.count, 10, 0);
+          else if (step.do === 'ack') progress.onAcknowledged(step.match, 0);
+          else if (step.do === 'probe') progress.becomeProbe(step.next);
+          if (step.do === 'ack') highestAcked = Math.max(highestAcked, step.match);
+          expect(progress.match).to.equal(highestAcked);
           expect(progress.next).to.be.greaterThan(progress.match);
           expect(progress.appendsInFlight).to.be.at.most(3);
         }

@@ -4,77 +4,78 @@ import { InvariantError } from '../../node/raft/types.js';
 import {
   ack,
   append,
-  Core,
-  type CoreOptions,
+  entryBatch,
   GROUP,
-  leader,
   logOf,
+  newLeader,
+  RaftHarness,
+  type RaftHarnessOptions,
   reject,
   repairing,
-  request,
-  run,
   settledLeader,
+  voteRequest,
 } from './raft-harness.js';
 
-const damaged = (options: CoreOptions = {}) => new Core({ repairing: true, ...options }).link('n2', 'n3');
+const replicaWithDataLoss = (options: RaftHarnessOptions = {}) =>
+  new RaftHarness({ repairing: true, ...options }).link('n2', 'n3');
 
 /** One that has been told term 5 and follows n2 in it; nothing of that is durable yet. */
-function filling(options: CoreOptions = {}): Core {
-  const core = damaged(options).repairTerm(5);
+function resyncingReplica(options: RaftHarnessOptions = {}): RaftHarness {
+  const core = replicaWithDataLoss(options).repairTerm(5);
   core.heartbeat('n2', 5);
   core.sent = [];
   return core;
 }
 
 /** Answers what it asked for its target. */
-function answerTarget(core: Core, index: number, refused = false): Core {
-  const { context, term } = core.only('read_index', 'n2');
-  return core.hear('n2', { kind: 'read_index_reply', group: GROUP, term, context, index, refused });
+function replyWithRepairTarget(core: RaftHarness, index: number, refused = false): RaftHarness {
+  const { context, term } = core.takeOne('read_index', 'n2');
+  return core.receive('n2', { kind: 'read_index_reply', group: GROUP, term, context, index, refused });
 }
 
 describe('Raft replica that lost data, before it learns the current term', () => {
   it('ignores all appends and vote requests', () => {
-    const core = damaged({ log: [1, 1], hardState: { term: 2, vote: 'n3' } });
+    const core = replicaWithDataLoss({ log: [1, 1], hardState: { term: 2, vote: 'n3' } });
     const before = core.raft.view();
     core
-      .hear('n2', append(3, 2, 1, [run(3, 3, ['x'])], 3))
-      .hear('n2', request(4, 9, 3))
-      .hear('n2', request(4, 9, 3, { pre: true }))
-      .hear('n2', request(4, 9, 3, { transfer: true }))
-      .hear('n2', { kind: 'timeout_now', group: GROUP, term: 2 });
+      .receive('n2', append(3, 2, 1, [entryBatch(3, 3, ['x'])], 3))
+      .receive('n2', voteRequest(4, 9, 3))
+      .receive('n2', voteRequest(4, 9, 3, { pre: true }))
+      .receive('n2', voteRequest(4, 9, 3, { transfer: true }))
+      .receive('n2', { kind: 'timeout_now', group: GROUP, term: 2 });
     expect(core.sent).to.deep.equal([]);
     expect(core.raft.view()).to.deep.equal(before);
     expect(core.startSave().saving).to.deep.equal([]);
   });
 
   it('reports that it does not follow the leader, so that no read or quorum check counts it', () => {
-    const core = damaged({ hardState: { term: 2, vote: '' } });
+    const core = replicaWithDataLoss({ hardState: { term: 2, vote: '' } });
     expect([core.heartbeat('n2', 2), core.heartbeat('n2', 9)]).to.deep.equal([2, 2]);
     expect(core.raft.view()).to.include({ leader: '', term: 2 });
   });
 
   it('never campaigns, and rejects snapshots', () => {
-    const core = damaged().pass(30_000);
+    const core = replicaWithDataLoss().advance(30_000);
     expect([core.sent, core.role]).to.deep.equal([[], 'follower']);
     expect(core.install(9, 0)).to.equal(false);
   });
 
   it('persists the highest term of its peers with a vote for itself, so that it cannot vote twice', () => {
-    const core = damaged({ log: [1, 2], hardState: { term: 0, vote: '' } })
+    const core = replicaWithDataLoss({ log: [1, 2], hardState: { term: 0, vote: '' } })
       .repairTerm(5)
       .startSave();
     expect(core.saving[0]?.hardState).to.deep.equal({ term: 5, vote: 'n1' });
     expect(
       core
         .sync()
-        .hear('n2', request(5, 9, 5))
-        .only('vote_reply').granted,
+        .receive('n2', voteRequest(5, 9, 5))
+        .takeOne('vote_reply').granted,
     ).to.equal(false);
   });
 
   it("records a vote for itself in its own term if no peer's term is higher, because a vote may have been lost", () => {
     for (const vote of ['', 'n2']) {
-      const core = damaged({ hardState: { term: 7, vote } })
+      const core = replicaWithDataLoss({ hardState: { term: 7, vote } })
         .repairTerm(5)
         .startSave();
       expect(core.saving[0]?.hardState).to.deep.equal({ term: 7, vote: 'n1' });
@@ -82,57 +83,61 @@ describe('Raft replica that lost data, before it learns the current term', () =>
   });
 
   it('accepts the term of its peers only once', () => {
-    const core = damaged().repairTerm(5).repairTerm(9);
+    const core = replicaWithDataLoss().repairTerm(5).repairTerm(9);
     expect(core.raft.term).to.equal(5);
   });
 
   it('uses the term of its last entry if its hard state is lost', () => {
-    expect(damaged({ log: [1, 4], hardState: { term: 0, vote: '' } }).repairTerm(2).raft.term).to.equal(4);
+    expect(replicaWithDataLoss({ log: [1, 4], hardState: { term: 0, vote: '' } }).repairTerm(2).raft.term).to.equal(4);
   });
 });
 
 describe('Raft replica under repair', () => {
   it('accepts entries, and acknowledges them once they and the term are durable', () => {
-    const core = filling().hear('n2', append(5, 0, 0, logOf([1, 5]), 2));
+    const core = resyncingReplica().receive('n2', append(5, 0, 0, logOf([1, 5]), 2));
     expect(core.take('append_reply')).to.deep.equal([]);
-    expect(core.sync().only('append_reply', 'n2')).to.deep.equal(repairing(ack(5, 2)));
+    expect(core.sync().takeOne('append_reply', 'n2')).to.deep.equal(repairing(ack(5, 2)));
     expect(core.raft.view()).to.include({ commit: 2, repairing: true, leader: 'n2' });
   });
 
   it('refuses all votes and pre-votes, even for an up-to-date candidate', () => {
-    const core = filling().sync();
-    expect(core.hear('n3', request(9, 99, 9, { pre: true, transfer: true })).only('vote_reply').granted).to.equal(
-      false,
-    );
+    const core = resyncingReplica().sync();
+    expect(
+      core.receive('n3', voteRequest(9, 99, 9, { pre: true, transfer: true })).takeOne('vote_reply').granted,
+    ).to.equal(false);
     expect(
       core
-        .hear('n3', request(9, 99, 9, { transfer: true }))
+        .receive('n3', voteRequest(9, 99, 9, { transfer: true }))
         .sync()
-        .only('vote_reply'),
+        .takeOne('vote_reply'),
     ).to.include({ granted: false, term: 9 });
   });
 
   it('never campaigns, even as a transfer target', () => {
-    const core = filling().sync().hear('n2', { kind: 'timeout_now', group: GROUP, term: 5 }).unlink('n2').pass(20_000);
+    const core = resyncingReplica()
+      .sync()
+      .receive('n2', { kind: 'timeout_now', group: GROUP, term: 5 })
+      .unlink('n2')
+      .advance(20_000);
     expect(core.take('vote_request')).to.deep.equal([]);
     expect(core.role).to.equal('follower');
   });
 
   it('sets the repairing flag in its append replies', () => {
-    const core = filling({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
-    expect(core.hear('n2', append(5, 9, 5)).only('append_reply')).to.deep.equal(repairing(reject(5, 9, 2, 1)));
+    const core = resyncingReplica({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
+    expect(core.receive('n2', append(5, 9, 5)).takeOne('append_reply')).to.deep.equal(repairing(reject(5, 9, 2, 1)));
   });
 
   it("commits only entries verified since the repair began, regardless of the leader's commit index", () => {
-    const core = filling({ log: [1, 1, 1], hardState: { term: 1, vote: '' } });
+    const core = resyncingReplica({ log: [1, 1, 1], hardState: { term: 1, vote: '' } });
     expect(core.heartbeat('n2', 5, 9)).to.equal(null);
     expect(core.raft.commit).to.equal(0);
-    core.hear('n2', append(5, 2, 1)).heartbeat('n2', 5, 9);
+    core.receive('n2', append(5, 2, 1)).heartbeat('n2', 5, 9);
     expect(core.raft.commit, "the third entry may differ from the leader's").to.equal(2);
   });
 
   it('accepts a snapshot', () => {
-    const core = filling().sync();
+    const core = resyncingReplica().sync();
     expect(core.install(9, 5)).to.equal(true);
     expect(core.raft.view()).to.include({ commit: 9, repairing: true });
   });
@@ -140,12 +145,12 @@ describe('Raft replica under repair', () => {
 
 describe("completion of a Raft replica's repair", () => {
   it('occurs when the durable log reaches a read index requested during the repair', () => {
-    const core = filling()
-      .hear('n2', append(5, 0, 0, logOf([1, 5, 5])))
+    const core = resyncingReplica()
+      .receive('n2', append(5, 0, 0, logOf([1, 5, 5])))
       .sync();
-    answerTarget(core, 5);
+    replyWithRepairTarget(core, 5);
     expect(core.repaired).to.equal(0);
-    core.hear('n2', append(5, 3, 5, logOf([5, 5], 4))).startSave();
+    core.receive('n2', append(5, 3, 5, logOf([5, 5], 4))).startSave();
     expect(core.repaired, 'not durable').to.equal(0);
     expect(core.finishSave().repaired).to.equal(1);
     expect(core.heartbeat('n2', 5)).to.equal(null);
@@ -153,125 +158,126 @@ describe("completion of a Raft replica's repair", () => {
   });
 
   it('allows voting only after the completion has been persisted', () => {
-    const core = filling()
-      .hear('n2', append(5, 0, 0, logOf([1, 5])))
+    const core = resyncingReplica()
+      .receive('n2', append(5, 0, 0, logOf([1, 5])))
       .sync();
-    answerTarget(core, 2);
+    replyWithRepairTarget(core, 2);
     expect(core.repaired).to.equal(1);
     expect(
       core
-        .hear('n3', request(6, 9, 9, { transfer: true }))
+        .receive('n3', voteRequest(6, 9, 9, { transfer: true }))
         .sync()
-        .only('vote_reply').granted,
+        .takeOne('vote_reply').granted,
     ).to.equal(false);
     core.repairDone();
     expect(core.raft.view().repairing).to.equal(false);
     expect(
       core
-        .hear('n3', request(6, 9, 9))
+        .receive('n3', voteRequest(6, 9, 9))
         .sync()
-        .only('vote_reply').granted,
+        .takeOne('vote_reply').granted,
     ).to.equal(true);
     expect(
       core
-        .hear('n3', append(6, 2, 5))
+        .receive('n3', append(6, 2, 5))
         .take('append_reply')
         .at(-1)?.repairing,
     ).to.equal(false);
   });
 
   it('notifies the leader immediately, which can then promote the replica or transfer leadership to it', () => {
-    const whole = () => {
-      const core = filling()
-        .hear('n2', append(5, 0, 0, logOf([1, 5])))
+    const caughtUp = () => {
+      const core = resyncingReplica()
+        .receive('n2', append(5, 0, 0, logOf([1, 5])))
         .sync();
-      answerTarget(core, 2).take('append_reply');
+      replyWithRepairTarget(core, 2).take('append_reply');
       return core;
     };
-    expect(whole().repairDone().only('append_reply', 'n2')).to.include({ match: 2, repairing: false });
-    const core = whole();
+    expect(caughtUp().repairDone().takeOne('append_reply', 'n2')).to.include({ match: 2, repairing: false });
+    const core = caughtUp();
     core.heartbeat('n3', 6);
     expect(core.sync().repairDone().take('append_reply'), 'nothing is verified in this term').to.deep.equal([]);
   });
 
   it('throws if repairDone is called before the replica has caught up', () => {
-    expect(() => filling().repairDone()).to.throw(InvariantError);
-    expect(() => new Core().repairDone()).to.throw(InvariantError);
+    expect(() => resyncingReplica().repairDone()).to.throw(InvariantError);
+    expect(() => new RaftHarness().repairDone()).to.throw(InvariantError);
   });
 
   it('does not allow a vote in the term in which the repair began', () => {
-    const core = filling()
-      .hear('n2', append(5, 0, 0, logOf([1, 5])))
+    const core = resyncingReplica()
+      .receive('n2', append(5, 0, 0, logOf([1, 5])))
       .sync();
-    answerTarget(core, 2).repairDone();
-    expect(core.hear('n3', request(5, 9, 9)).only('vote_reply').granted).to.equal(false);
+    replyWithRepairTarget(core, 2).repairDone();
+    expect(core.receive('n3', voteRequest(5, 9, 9)).takeOne('vote_reply').granted).to.equal(false);
   });
 
   it('requests no read index until an append is accepted, because the leader may still count lost entries', () => {
-    const core = filling({ log: [1, 1, 1], hardState: { term: 1, vote: '' } }).sync();
-    for (let i = 0; i < 20; i++) core.pass(100).heartbeat('n2', 5, 0);
-    core.hear('n2', append(5, 9, 5));
+    const core = resyncingReplica({ log: [1, 1, 1], hardState: { term: 1, vote: '' } }).sync();
+    for (let i = 0; i < 20; i++) core.advance(100).heartbeat('n2', 5, 0);
+    core.receive('n2', append(5, 9, 5));
     expect(core.take('read_index')).to.deep.equal([]);
-    core.hear('n2', append(5, 3, 1));
+    core.receive('n2', append(5, 3, 1));
     expect(core.take('read_index')).to.have.length(1);
   });
 
   it('requires the log to be verified and not only long enough, because the remaining entries may be stale', () => {
-    const core = filling({ log: [1, 1, 1, 2, 2], hardState: { term: 2, vote: '' } }).sync();
-    core.hear('n2', append(5, 3, 1));
-    expect(answerTarget(core, 5).repaired).to.equal(0);
-    core.hear('n2', append(5, 3, 1, [run(3, 4, ['x', 'y'])])).sync();
+    const core = resyncingReplica({ log: [1, 1, 1, 2, 2], hardState: { term: 2, vote: '' } }).sync();
+    core.receive('n2', append(5, 3, 1));
+    expect(replyWithRepairTarget(core, 5).repaired).to.equal(0);
+    core.receive('n2', append(5, 3, 1, [entryBatch(3, 4, ['x', 'y'])])).sync();
     expect(core.repaired).to.equal(1);
   });
 
   it('requires the term to be durable, because the next startup relies on it', () => {
-    const core = filling({ log: [1, 1], hardState: { term: 1, vote: '' } });
-    core.hear('n2', append(5, 2, 1));
-    answerTarget(core, 2);
+    const core = resyncingReplica({ log: [1, 1], hardState: { term: 1, vote: '' } });
+    core.receive('n2', append(5, 2, 1));
+    replyWithRepairTarget(core, 2);
     expect(core.raft.log.durable).to.equal(2);
     expect(core.repaired).to.equal(0);
     expect(core.sync().repaired).to.equal(1);
   });
 
   it("does not count a snapshot as verification, because the leader's match index may still be higher", () => {
-    const core = filling().sync();
+    const core = resyncingReplica().sync();
     core.install(9, 5);
     core.heartbeat('n2', 5, 9);
     expect(core.take('read_index')).to.deep.equal([]);
-    core.hear('n2', append(5, 9, 5));
-    expect(answerTarget(core, 9).repaired).to.equal(1);
+    core.receive('n2', append(5, 9, 5));
+    expect(replyWithRepairTarget(core, 9).repaired).to.equal(1);
   });
 
   it('retries the read index request if it is lost or rejected, and sends a new one in a new term', () => {
-    const core = filling()
+    const core = resyncingReplica()
       .sync()
-      .hear('n2', append(5, 0, 0, logOf([1])));
+      .receive('n2', append(5, 0, 0, logOf([1])));
     const [first] = core.take('read_index');
-    core.pass(300).heartbeat('n2', 5);
+    core.advance(300).heartbeat('n2', 5);
     expect(core.take('read_index'), 'no immediate retry').to.deep.equal([]);
-    core.pass(300).heartbeat('n2', 5);
-    answerTarget(core.sync(), 0, true);
+    core.advance(300).heartbeat('n2', 5);
+    replyWithRepairTarget(core.sync(), 0, true);
     expect(core.repaired, 'a rejection does not complete the repair').to.equal(0);
-    core.pass(600).heartbeat('n2', 5);
+    core.advance(600).heartbeat('n2', 5);
     expect(core.take('read_index')).to.have.length(1);
     core.heartbeat('n3', 6);
-    core.sync().hear('n3', append(6, 1, 1));
+    core.sync().receive('n3', append(6, 1, 1));
     const [second] = core.take('read_index', 'n3');
     expect(second?.context).not.to.equal(first?.context);
     const late = { kind: 'read_index_reply' as const, group: GROUP, term: 5, index: 1, refused: false };
-    expect(core.hear('n2', { ...late, context: first?.context ?? 0 }).repaired, 'a reply from the old leader').to.equal(
-      0,
-    );
+    expect(
+      core.receive('n2', { ...late, context: first?.context ?? 0 }).repaired,
+      'a reply from the old leader',
+    ).to.equal(0);
     expect(core.reads, 'repair reads are not reported as client reads').to.deep.equal([]);
-    expect(core.hear('n3', { ...late, term: 6, context: second?.context ?? 0 }).repaired).to.equal(1);
+    expect(core.receive('n3', { ...late, term: 6, context: second?.context ?? 0 }).repaired).to.equal(1);
   });
 
   it('requires a new verification and read index after a leader change', () => {
-    const core = filling({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
-    core.hear('n2', append(5, 1, 1));
-    expect(answerTarget(core, 2).repaired, 'only one of two entries is verified').to.equal(0);
+    const core = resyncingReplica({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
+    core.receive('n2', append(5, 1, 1));
+    expect(replyWithRepairTarget(core, 2).repaired, 'only one of two entries is verified').to.equal(0);
     core.heartbeat('n3', 6);
-    core.sync().hear('n3', append(6, 2, 1));
+    core.sync().receive('n3', append(6, 2, 1));
     expect(core.sync().repaired).to.equal(0);
     expect(core.take('read_index', 'n3')).to.have.length(1);
   });
@@ -279,56 +285,56 @@ describe("completion of a Raft replica's repair", () => {
 
 describe('Raft leader with a follower that lost acknowledged entries', () => {
   /** Of term 1, with five entries that n2 and it hold; n2 has come back. */
-  function deceived(): Core {
+  function leaderWithStaleMatch(): RaftHarness {
     const core = settledLeader();
     core.propose('a', 'b', 'c', 'd');
-    core.sync().hear('n2', ack(1, 5)).unlink('n2').link('n2');
+    core.sync().receive('n2', ack(1, 5)).unlink('n2').link('n2');
     expect(core.raft.commit).to.equal(5);
     expect(core.take('append', 'n2').at(-1)?.previousIndex, 'it probes at the stale match index').to.equal(5);
     return core;
   }
 
   it("resets the match index, and probes for the end of the follower's log", () => {
-    const core = deceived().hear('n2', repairing(reject(1, 5, 2, 1)));
+    const core = leaderWithStaleMatch().receive('n2', repairing(reject(1, 5, 2, 1)));
     expect(core.raft.matchIndexes()['n2']).to.equal(0);
-    expect(core.only('append', 'n2').previousIndex).to.equal(2);
-    core.hear('n2', repairing(ack(1, 5)));
+    expect(core.takeOne('append', 'n2').previousIndex).to.equal(2);
+    core.receive('n2', repairing(ack(1, 5)));
     expect(core.raft.matchIndexes()['n2']).to.equal(5);
   });
 
   it('treats the rejection as stale if the follower is not under repair', () => {
-    const core = deceived().hear('n2', reject(1, 5, 2, 1));
+    const core = leaderWithStaleMatch().receive('n2', reject(1, 5, 2, 1));
     expect(core.raft.matchIndexes()['n2']).to.equal(5);
   });
 
   it('does not count the lost entries towards a commit', () => {
-    const core = deceived();
-    core.unlink('n3').hear('n2', repairing(reject(1, 5, 0, 0)));
+    const core = leaderWithStaleMatch();
+    core.unlink('n3').receive('n2', repairing(reject(1, 5, 0, 0)));
     core.propose('e');
     core.sync();
     expect(core.raft.commit, 'the commit index does not decrease').to.equal(5);
-    core.hear('n2', repairing(ack(1, 4)));
+    core.receive('n2', repairing(ack(1, 4)));
     expect(core.raft.commit).to.equal(5);
-    core.hear('n2', repairing(ack(1, 6)));
+    core.receive('n2', repairing(ack(1, 6)));
     expect(core.raft.commit, 'entries acknowledged during the repair count').to.equal(6);
   });
 
   it('sends a snapshot if the missing entries are compacted', () => {
-    const core = deceived()
+    const core = leaderWithStaleMatch()
       .apply()
       .compact(4)
-      .hear('n2', repairing(reject(1, 5, 0, 0)));
+      .receive('n2', repairing(reject(1, 5, 0, 0)));
     expect(core.snapshots).to.deep.equal(['n2']);
     expect(core.raft.matchIndexes()['n2']).to.equal(0);
     core.snapshotSent('n2', 5);
-    expect(core.only('append', 'n2').previousIndex).to.equal(5);
+    expect(core.takeOne('append', 'n2').previousIndex).to.equal(5);
   });
 
   it('never sends timeout_now to a replica under repair', () => {
-    const core = leader().hear('n2', repairing(ack(1, 1)));
+    const core = newLeader().receive('n2', repairing(ack(1, 1)));
     expect(core.transfer('n2')).to.equal(false);
     expect(core.transfer('n3')).to.equal(true);
-    core.hear('n3', repairing(ack(1, 1)));
+    core.receive('n3', repairing(ack(1, 1)));
     expect(core.take('timeout_now')).to.deep.equal([]);
   });
 });

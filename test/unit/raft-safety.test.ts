@@ -6,14 +6,14 @@
  */
 import { expect } from 'chai';
 import { CONFIGURATION_ENTRY, type Members } from '../../node/raft/types.js';
-import { Cluster } from './raft-cluster.js';
-import { DAMAGES } from './raft-disk.js';
+import { RaftCluster } from './raft-cluster.js';
+import { DATA_LOSS_KINDS } from './raft-disk.js';
 import { GROUP } from './raft-harness.js';
 
 const SEEDS = 200;
 const STEPS = 200;
 
-interface Tally {
+interface Coverage {
   proposed: number;
   committed: number;
   reads: number;
@@ -27,104 +27,107 @@ const THREE = ['n1', 'n2', 'n3'];
 const FIVE = [...THREE, 'n4', 'n5'];
 const SIX = [...FIVE, 'n6'];
 
-function explore(seed: number): Tally {
+function runSeed(seed: number): Coverage {
   // Half of the seeds send entries one by one and strike most new leaders: what figure 8 is made of.
-  const cruel = seed % 2 === 0;
+  const targetsFigure8 = seed % 2 === 0;
   // Of some groups the members are exchanged all the time.
-  const moves = seed % 7 < 2;
-  const few = seed % 5 === 0 ? FIVE : THREE;
-  const cluster = new Cluster({
+  const changesMembers = seed % 7 < 2;
+  const initialVoters = seed % 5 === 0 ? FIVE : THREE;
+  const cluster = new RaftCluster({
     seed,
-    ids: moves ? SIX : few,
-    configuration: { voters: few, outgoing: [], learners: [] },
+    ids: changesMembers ? SIX : initialVoters,
+    configuration: { voters: initialVoters, outgoing: [], learners: [] },
     // Small enough that logs are read back from disk, runs are cut, and windows are full.
     settings: {
       election_ms: 60,
       heartbeat_ms: 10,
       resend_ms: 30,
-      appends_in_flight_max: cruel ? 1 : 3,
+      appends_in_flight_max: targetsFigure8 ? 1 : 3,
       append_bytes_max: 200,
       append_bytes_in_flight_max: 500,
-      append_runs_max: cruel ? 1 : 4,
+      append_runs_max: targetsFigure8 ? 1 : 4,
       run_bytes_max: 30,
       log_cache_bytes_max: seed % 3 === 0 ? 1 << 20 : 300,
     },
   });
   const latency_ms = cluster.pick(2) === 0 ? 1 : 1 + cluster.pick(25);
   const pace = [4, 12, 40, 100][cluster.pick(4)] ?? 40;
-  const tally: Tally = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
+  const coverage: Coverage = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
   // A third of the seeds keep their whole log; the others give it back soon, or keep some for the absent.
   const tail = [-1, 0, 6][seed % 3] ?? 0;
-  const any = () => cluster.ids[cluster.pick(cluster.ids.length)] ?? 'n1';
-  const say = (id: string) => {
-    if (cluster.isUp(id) && typeof cluster.propose(id, `word ${tally.proposed}`) === 'number') tally.proposed++;
+  const randomNode = () => cluster.ids[cluster.pick(cluster.ids.length)] ?? 'n1';
+  const propose = (id: string) => {
+    if (cluster.isUp(id) && typeof cluster.propose(id, `word ${coverage.proposed}`) === 'number') coverage.proposed++;
   };
-  let target: Members = { voters: few, learners: [] };
-  let struck = '';
+  let target: Members = { voters: initialVoters, learners: [] };
+  let lastLeader = '';
   cluster.start();
-  cluster.weather.latency_ms = latency_ms;
+  cluster.network.latency_ms = latency_ms;
   for (let step = 0; step < STEPS; step++) {
-    cluster.pass(cluster.pick(pace));
+    cluster.advance(cluster.pick(pace));
     for (let i = cluster.pick(4); i > 0; i--) {
-      const id = cluster.pick(3) === 0 ? any() : cluster.leader() || any();
-      if (cluster.pick(2) === 0) say(id);
+      const id = cluster.pick(3) === 0 ? randomNode() : cluster.leader() || randomNode();
+      if (cluster.pick(2) === 0) propose(id);
       else if (cluster.isUp(id)) cluster.read(id);
     }
     const leader = cluster.leader();
-    if (leader !== '' && leader !== struck && cluster.pick(4) < (cruel ? 3 : 1)) strike(cluster, leader, say);
-    struck = leader;
-    misfortune(cluster, any);
-    if (moves && cluster.pick(12) === 0) target = exchange(cluster);
-    cluster.aim(target);
+    if (leader !== '' && leader !== lastLeader && cluster.pick(4) < (targetsFigure8 ? 3 : 1))
+      disruptNewLeader(cluster, leader, propose);
+    lastLeader = leader;
+    injectRandomFault(cluster, randomNode);
+    if (changesMembers && cluster.pick(12) === 0) target = randomMembership(cluster);
+    cluster.setTarget(target);
     if (tail >= 0) {
-      forget(cluster, tail);
-      if (leader !== '' && cluster.isUp(leader) && cluster.pick(12) === 0) betray(cluster, leader, say);
+      compactAndLoseData(cluster, tail);
+      if (leader !== '' && cluster.isUp(leader) && cluster.pick(12) === 0)
+        loseDataAfterCommit(cluster, leader, propose);
     }
-    cluster.weather.latency_ms = Math.max(latency_ms, cluster.weather.latency_ms);
+    cluster.network.latency_ms = Math.max(latency_ms, cluster.network.latency_ms);
     for (const id of cluster.ids) if (cluster.pick(8) === 0) cluster.start(id);
     for (const id of cluster.ids) if (cluster.pick(4) === 0) cluster.resume(id);
   }
   cluster.heal();
   // Whoever dies with a snapshot or a repair just written down is started again.
-  const agrees = () => cluster.start().agrees();
-  cluster.until(agrees, 5000);
-  const takes = () => cluster.leader() !== '' && typeof cluster.propose(cluster.leader(), 'the last word') === 'number';
-  cluster.until(takes, 5000);
-  cluster.until(agrees, 5000);
-  const arrived = () => {
-    cluster.start().aim(target);
+  const hasConverged = () => cluster.start().hasConverged();
+  cluster.until(hasConverged, 5000);
+  const acceptsProposal = () =>
+    cluster.leader() !== '' && typeof cluster.propose(cluster.leader(), 'the last word') === 'number';
+  cluster.until(acceptsProposal, 5000);
+  cluster.until(hasConverged, 5000);
+  const hasReachedTarget = () => {
+    cluster.start().setTarget(target);
     const view = cluster.leader() === '' ? null : cluster.group(cluster.leader()).view();
-    return view !== null && view.aim === null && view.configuration.outgoing.length === 0 && agrees();
+    return view !== null && view.aim === null && view.configuration.outgoing.length === 0 && hasConverged();
   };
-  cluster.until(arrived, 10_000);
+  cluster.until(hasReachedTarget, 10_000);
   const members = cluster.members();
   expect(members).to.have.members([...target.voters, ...target.learners]);
-  tally.committed = cluster.checks.committed('g');
-  tally.reads = cluster.reads;
-  const states = members.map((id) => cluster.machine(id).state(GROUP));
+  coverage.committed = cluster.checker.committed('g');
+  coverage.reads = cluster.reads;
+  const states = members.map((id) => cluster.machine(id).appliedEntries(GROUP));
   expect(new Set(states.map((state) => state.join())).size, 'all members have the same state').to.equal(1);
-  tally.changes = states[0]?.filter(isConfiguration).length ?? 0;
-  tally.snapshots = cluster.installed;
-  tally.repairs = cluster.repairs;
-  return tally;
+  coverage.changes = states[0]?.filter(isConfiguration).length ?? 0;
+  coverage.snapshots = cluster.installed;
+  coverage.repairs = cluster.repairs;
+  return coverage;
 }
 
 // Most stay, one stays, or any.
-function exchange(cluster: Cluster): Members {
+function randomMembership(cluster: RaftCluster): Members {
   const present = shuffled(cluster, cluster.members());
   const absent = shuffled(
     cluster,
     cluster.ids.filter((id) => !present.includes(id)),
   );
-  const stay = [present.length - 1, 1, cluster.pick(cluster.ids.length)][cluster.pick(3)] ?? 1;
-  const order = [...present.slice(0, stay), ...absent, ...present.slice(stay)];
+  const keptCount = [present.length - 1, 1, cluster.pick(cluster.ids.length)][cluster.pick(3)] ?? 1;
+  const order = [...present.slice(0, keptCount), ...absent, ...present.slice(keptCount)];
   const voters = order.slice(0, 3 + cluster.pick(3));
   return { voters, learners: cluster.pick(3) === 0 ? order.slice(voters.length, voters.length + 1) : [] };
 }
 
-function shuffled(cluster: Cluster, ids: readonly string[]): string[] {
-  const left = [...ids];
-  return ids.flatMap(() => left.splice(cluster.pick(left.length), 1));
+function shuffled(cluster: RaftCluster, ids: readonly string[]): string[] {
+  const remaining = [...ids];
+  return ids.flatMap(() => remaining.splice(cluster.pick(remaining.length), 1));
 }
 
 function isConfiguration(entry: string): boolean {
@@ -132,75 +135,79 @@ function isConfiguration(entry: string): boolean {
 }
 
 // Checkpoints that take their time, and disks of the dead that lose what they held.
-function forget(cluster: Cluster, tail: number): void {
+function compactAndLoseData(cluster: RaftCluster, tail: number): void {
   for (const id of cluster.up) if (cluster.pick(6) === 0) cluster.checkpoint(id, tail, 1 + cluster.pick(20));
-  for (const id of cluster.ids) if (!cluster.isUp(id) && cluster.pick(12) === 0) lose(cluster, id);
+  for (const id of cluster.ids) if (!cluster.isUp(id) && cluster.pick(12) === 0) loseRandomData(cluster, id);
 }
 
-function lose(cluster: Cluster, id: string): void {
+function loseRandomData(cluster: RaftCluster, id: string): void {
   const { runs } = cluster.machine(id).diskOf(GROUP);
   const first = runs[0]?.first ?? 1;
   const last = runs.at(-1)?.first ?? 1;
-  cluster.damage(id, DAMAGES[cluster.pick(DAMAGES.length)] ?? 'all', first + cluster.pick(last - first + 1));
+  cluster.loseData(
+    id,
+    DATA_LOSS_KINDS[cluster.pick(DATA_LOSS_KINDS.length)] ?? 'all',
+    first + cluster.pick(last - first + 1),
+  );
 }
 
 // What repair is about: a bare majority commits, one of it loses its disk and comes back, and the leader is gone before that one is filled.
-function betray(cluster: Cluster, leader: string, say: (id: string) => void): void {
+function loseDataAfterCommit(cluster: RaftCluster, leader: string, propose: (id: string) => void): void {
   const { voters } = cluster.group(leader).view().configuration;
   const others = cluster.up.filter((id) => id !== leader && voters.includes(id));
   const chosen = others[cluster.pick(others.length)];
   if (chosen === undefined) return;
   const majority = [leader, chosen, ...others.filter((id) => id !== chosen)].slice(0, (voters.length >> 1) + 1);
   for (const id of cluster.ids) if (!majority.includes(id)) cluster.isolate(id);
-  for (let i = 1 + cluster.pick(4); i > 0; i--) say(leader);
-  if (cluster.pick(3) === 0) cluster.setDisk(leader, 60);
-  cluster.pass(1 + cluster.pick(40));
+  for (let i = 1 + cluster.pick(4); i > 0; i--) propose(leader);
+  if (cluster.pick(3) === 0) cluster.setDiskLatency(leader, 60);
+  cluster.advance(1 + cluster.pick(40));
   cluster.crash(chosen);
-  lose(cluster, chosen);
+  loseRandomData(cluster, chosen);
   cluster.heal();
   for (const id of cluster.ids) if (!majority.includes(id)) cluster.block(leader, id);
   cluster.start(chosen);
-  cluster.pass(cluster.pick(30));
+  cluster.advance(cluster.pick(30));
   if (cluster.pick(2) === 0) cluster.isolate(leader);
   else cluster.crash(leader);
-  cluster.pass(cluster.pick(300));
+  cluster.advance(cluster.pick(300));
 }
 
 // The moments that matter: a leader just elected is cut off, hears what it may still be told, and dies or not.
-function strike(cluster: Cluster, leader: string, say: (id: string) => void): void {
+function disruptNewLeader(cluster: RaftCluster, leader: string, propose: (id: string) => void): void {
   if (cluster.pick(2) === 0) cluster.isolate(leader);
   else for (const id of cluster.ids) if (cluster.pick(3) > 0) cluster.block(leader, id);
-  for (let i = cluster.pick(4); i > 0; i--) say(leader);
-  cluster.pass(cluster.pick(6));
+  for (let i = cluster.pick(4); i > 0; i--) propose(leader);
+  cluster.advance(cluster.pick(6));
   if (cluster.pick(2) === 0) cluster.crash(leader);
 }
 
-function misfortune(cluster: Cluster, any: () => string): void {
-  const id = any();
+function injectRandomFault(cluster: RaftCluster, randomNode: () => string): void {
+  const id = randomNode();
   switch (cluster.pick(16)) {
     case 0:
       cluster.crash(id);
       break;
     case 1:
-      for (const one of cluster.ids) cluster.crash(one);
+      for (const node of cluster.ids) cluster.crash(node);
       break;
     case 4:
-      cluster.sever(id, any());
+      cluster.sever(id, randomNode());
       break;
     case 5:
-      cluster.block(id, any());
+      cluster.block(id, randomNode());
       break;
     case 6:
       cluster.isolate(cluster.leader() || id);
       break;
     case 7:
-      cluster.setDisk(id, [1, 5, 60, Number.POSITIVE_INFINITY][cluster.pick(4)] ?? 1);
+      cluster.setDiskLatency(id, [1, 5, 60, Number.POSITIVE_INFINITY][cluster.pick(4)] ?? 1);
       break;
     case 8:
       if (cluster.leader() !== '') cluster.transfer(cluster.leader(), id);
       break;
     case 9:
-      Object.assign(cluster.weather, {
+      Object.assign(cluster.network, {
         lose: cluster.pick(30),
         double: cluster.pick(30),
         latency_ms: 1 + cluster.pick(30),
@@ -224,19 +231,19 @@ function misfortune(cluster: Cluster, any: () => string): void {
 }
 
 describe('Raft group under random faults', () => {
-  const total: Tally = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
+  const total: Coverage = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
 
   for (let first = 1; first <= SEEDS; first += 50)
     it(`preserves Election Safety, Log Matching, Leader Completeness and State Machine Safety for 50 seeds from ${first}`, () => {
       for (let seed = first; seed < first + 50; seed++) {
         try {
-          const tally = explore(seed);
-          total.proposed += tally.proposed;
-          total.committed += tally.committed;
-          total.reads += tally.reads;
-          total.snapshots += tally.snapshots;
-          total.repairs += tally.repairs;
-          total.changes += tally.changes;
+          const coverage = runSeed(seed);
+          total.proposed += coverage.proposed;
+          total.committed += coverage.committed;
+          total.reads += coverage.reads;
+          total.snapshots += coverage.snapshots;
+          total.repairs += coverage.repairs;
+          total.changes += coverage.changes;
         } catch (error) {
           throw new Error(`seed ${seed}: ${(error as Error).message}`, { cause: error });
         }

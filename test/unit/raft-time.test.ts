@@ -1,16 +1,16 @@
 /** Cluster time: it may run late, never early, and never goes back. */
 import { expect } from 'chai';
-import { Cluster } from './raft-cluster.js';
-import { append, Core, follower, GROUP, grant, run, settledLeader } from './raft-harness.js';
+import { RaftCluster } from './raft-cluster.js';
+import { append, entryBatch, follower, GROUP, grantVote, RaftHarness, settledLeader } from './raft-harness.js';
 
 /** Becomes leader with its first grants, without anything else happening. */
-function elect(core: Core): Core {
+function elect(core: RaftHarness): RaftHarness {
   core
     .link('n2', 'n3')
     .timeOut()
-    .hear('n2', grant(core.raft.term + 1, true))
+    .receive('n2', grantVote(core.raft.term + 1, true))
     .sync();
-  return core.hear('n2', grant(core.raft.term)).sync();
+  return core.receive('n2', grantVote(core.raft.term)).sync();
 }
 
 describe('cluster time of a Raft group', () => {
@@ -19,15 +19,15 @@ describe('cluster time of a Raft group', () => {
     const before = core.time;
     for (let i = 0; i < 20; i++) {
       core.beat('n2');
-      core.pass(100).answerRound('n2');
+      core.advance(100).replyToRound('n2');
     }
     expect(core.time - before).to.equal(2000);
   });
 
   it('advances on an idle leader', () => {
-    const core = new Core({ members: ['n1'] }).timeOut().sync();
+    const core = new RaftHarness({ members: ['n1'] }).timeOut().sync();
     const before = core.time;
-    core.pass(60_000);
+    core.advance(60_000);
     expect(core.time - before).to.be.within(59_000, 60_000);
   });
 
@@ -40,7 +40,7 @@ describe('cluster time of a Raft group', () => {
   });
 
   it('accumulates fractions of a millisecond', () => {
-    const core = new Core({ members: ['n1'] }).timeOut().sync();
+    const core = new RaftHarness({ members: ['n1'] }).timeOut().sync();
     const before = core.time;
     for (let i = 0; i < 1000; i++) {
       core.now += 0.7;
@@ -53,11 +53,11 @@ describe('cluster time of a Raft group', () => {
   it('advances on a follower only with messages from the leader', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
-    core.pass(900);
+    core.advance(900);
     expect(core.time).to.equal(5000);
     core.heartbeat('n2', 1, 0, 4000);
     expect(core.time, 'it does not decrease').to.equal(5000);
-    core.hear('n2', append(1, 1, 1, [run(1, 2, ['a'], 7000)]));
+    core.receive('n2', append(1, 1, 1, [entryBatch(1, 2, ['a'], 7000)]));
     expect(core.time).to.equal(7000);
   });
 
@@ -73,7 +73,7 @@ describe('cluster time of a Raft group', () => {
   it('ignores a higher time from an earlier leader if a later leader has appended entries', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
-    core.hear('n3', append(2, 1, 1, [run(2, 2, ['a'], 3000)]));
+    core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['a'], 3000)]));
     expect(core.time).to.equal(3000);
     const electedAt = core.now;
     elect(core.unlink('n3'));
@@ -90,29 +90,29 @@ describe('cluster time of a Raft group', () => {
   });
 
   it('ignores the times of truncated entries', () => {
-    const core = follower('n2', { runs: [run(1, 1, ['a'], 1000), run(2, 2, ['b'], 5000)] });
-    core.hear('n3', append(3, 1, 1, [run(1, 2, ['c'], 2000)]));
+    const core = follower('n2', { runs: [entryBatch(1, 1, ['a'], 1000), entryBatch(2, 2, ['b'], 5000)] });
+    core.receive('n3', append(3, 1, 1, [entryBatch(1, 2, ['c'], 2000)]));
     const electedAt = core.now;
     elect(core.unlink('n3'));
     expect(core.raft.log.batchAt(3)?.time).to.be.within(2000, 2000 + core.now - electedAt);
   });
 
   it('continues after a restart from the highest time on disk', () => {
-    const core = elect(new Core({ runs: [run(1, 1, ['a'], 9000)] }));
+    const core = elect(new RaftHarness({ runs: [entryBatch(1, 1, ['a'], 9000)] }));
     expect(core.raft.log.batchAt(2)?.time).to.be.within(9000, 9001);
   });
 
   it('does not count the time without a leader', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
-    core.pass(900).unlink('n2');
+    core.advance(900).unlink('n2');
     elect(core);
     expect(core.time).to.be.below(5100);
   });
 
   it("is included in the leader's heartbeats and entries", () => {
     const core = settledLeader();
-    core.pass(300);
+    core.advance(300);
     const { rows } = core.beat('n2');
     expect(rows).to.deep.equal([[GROUP, 1, 1, core.time]]);
     core.propose('a');
@@ -121,23 +121,23 @@ describe('cluster time of a Raft group', () => {
 
   it('never decreases between entries or runs ahead of real time across leader changes', () => {
     for (let seed = 1; seed <= 10; seed++) {
-      const cluster = new Cluster({ seed }).start();
+      const cluster = new RaftCluster({ seed }).start();
       for (let i = 0; i < 10; i++) {
-        cluster.until(() => cluster.agrees());
+        cluster.until(() => cluster.hasConverged());
         cluster.propose(cluster.leader(), `${i}`);
-        cluster.pass(cluster.pick(1000));
-        const old = cluster.leader();
-        cluster.crash(old);
+        cluster.advance(cluster.pick(1000));
+        const oldLeader = cluster.leader();
+        cluster.crash(oldLeader);
         cluster.until(() => cluster.leader() !== '');
-        cluster.start(old);
+        cluster.start(oldLeader);
       }
-      cluster.until(() => cluster.agrees());
+      cluster.until(() => cluster.hasConverged());
       const { log } = cluster.group(cluster.leader());
       let time = 0;
       for (let index = 1; index <= log.last; index++) {
-        const at = log.batchAt(index)?.time ?? -1;
-        expect(at, `entry ${index}`).to.be.within(time, cluster.now);
-        time = at;
+        const entryTime = log.batchAt(index)?.time ?? -1;
+        expect(entryTime, `entry ${index}`).to.be.within(time, cluster.now);
+        time = entryTime;
       }
       expect(time).to.be.greaterThan(0);
     }

@@ -5,7 +5,7 @@ import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
 
 /** The limiter of one queue, and the times of the deliveries that it allowed. */
-class Limiter {
+class LimiterFixture {
   readonly rates = new RateLimiter(new Tables());
   readonly times: number[] = [];
   time = 5003;
@@ -52,7 +52,7 @@ describe('queue rate limit', () => {
   for (const rate of [1, 2, 3, 7, 10, 100, 1001])
     it(`never exceeds ${rate} per sliding second, and nearly sustains that rate`, () => {
       for (const pause_ms of [1, 7, 80]) {
-        const limiter = new Limiter(rate);
+        const limiter = new LimiterFixture(rate);
         // Each `rate` deliveries take the window and at most one slot and one round trip of the worker.
         expect(limiter.drain(5 * (1056 + pause_ms), pause_ms)).to.be.at.least(5 * rate);
         for (const idle_ms of [130, 990, 5000]) {
@@ -64,13 +64,13 @@ describe('queue rate limit', () => {
     });
 
   it('reaches a high rate whose interval in microseconds is not an integer', () => {
-    const limiter = new Limiter(99_999);
+    const limiter = new LimiterFixture(99_999);
     limiter.drain(950);
     expect(limiter.peak()).to.equal(99_999);
   });
 
   it('still counts earlier deliveries after the rate is lowered', () => {
-    const limiter = new Limiter(100);
+    const limiter = new LimiterFixture(100);
     const before = limiter.drain(500);
     limiter.set(10);
     expect(limiter.drain(3000)).to.be.above(15);
@@ -78,14 +78,14 @@ describe('queue rate limit', () => {
   });
 
   it('applies a raised rate immediately', () => {
-    const limiter = new Limiter(1);
+    const limiter = new LimiterFixture(1);
     limiter.drain(1);
     limiter.set(100);
     expect(limiter.drain(500)).to.be.within(45, 55);
   });
 
   it('allows no extra deliveries if the same rate is set repeatedly', () => {
-    const limiter = new Limiter(20);
+    const limiter = new LimiterFixture(20);
     for (let i = 0; i < 300; i++) {
       limiter.set(20);
       limiter.drain(10);
@@ -102,6 +102,6 @@ describe('queue rate limit', () => {
   });
 
   it('allows 10% more after idle time under the v3 rules, as release 0.2.0 did', () => {
-    expect(new Limiter(100, RULES_V3).drain(1000)).to.equal(110);
+    expect(new LimiterFixture(100, RULES_V3).drain(1000)).to.equal(110);
   });
 });

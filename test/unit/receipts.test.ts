@@ -6,17 +6,19 @@ import type { OutputEntry } from '../../tui/session/state.js';
 import { okReply } from '../terminal/screen-world.js';
 
 /** The output after these commands, each with what it answered. */
-const output = (...ran: [command: string, result: unknown][]) =>
-  ran.map(([line, result], id): OutputEntry => ({ form: 'done', id, line, reply: okReply(line, result), weight: 0 }));
+const output = (...commands: [command: string, result: unknown][]) =>
+  commands.map(
+    ([line, result], id): OutputEntry => ({ form: 'done', id, line, reply: okReply(line, result), weight: 0 }),
+  );
 
 const [first, second, third] = ['s7.jobs.1.1', 's7.jobs.2.1', 's7.jobs.3.1'].map((receipt) => ({ receipt }));
 
 describe('Tab completion of message receipts', () => {
   it('lists the receipts of consumed messages that are not yet acked or nacked, newest first', () => {
-    const taken = output(['consume jobs --n 2', [first, second]], ['consume jobs', [third]]);
-    expect(findUnsettledReceipts(taken)).to.deep.equal(['s7.jobs.3.1', 's7.jobs.2.1', 's7.jobs.1.1']);
+    const consumed = output(['consume jobs --n 2', [first, second]], ['consume jobs', [third]]);
+    expect(findUnsettledReceipts(consumed)).to.deep.equal(['s7.jobs.3.1', 's7.jobs.2.1', 's7.jobs.1.1']);
     const ended = output(['ack s7.jobs.1.1', [first]], ['extend s7.jobs.2.1', {}], ['nack s7.jobs.3.1', {}]);
-    expect(findUnsettledReceipts([...taken, ...ended])).to.deep.equal(['s7.jobs.2.1']);
+    expect(findUnsettledReceipts([...consumed, ...ended])).to.deep.equal(['s7.jobs.2.1']);
   });
 
   it('omits messages consumed with --auto-ack', () => {

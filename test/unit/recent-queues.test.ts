@@ -4,14 +4,14 @@ import type { GroupMachine } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { QueueService } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
-import { Replica } from './replica.js';
+import { TestReplica } from './replica.js';
 
 describe('recently active queues', () => {
-  const shown = (machine: GroupMachine) => machine.service(QueueService)?.recentQueues() ?? [];
+  const recentQueuesOf = (machine: GroupMachine) => machine.service(QueueService)?.recentQueues() ?? [];
 
   it('lists at most the eight most recently active queues that have messages or workers', () => {
     const machine = createShardMachine('s0');
-    const replica = new Replica(machine);
+    const replica = new TestReplica(machine);
     replica.time = 1000;
     let lane = 0;
     const enqueue = (name: string) =>
@@ -21,13 +21,22 @@ describe('recently active queues', () => {
     replica.run(13, 1, 'queue.consume', [1, 5000, 0, false], { name: 'idle' });
     replica.run(13, 2, 'queue.consume', [1, 0, 0, false], { name: 'nobody' });
     const none = { ready: 0, delayed: 0, taken: 0, dead: 0, came: 0 };
-    expect(shown(machine)).to.deep.equal([
+    expect(recentQueuesOf(machine)).to.deep.equal([
       { ...none, name: 'mail', ready: 1, came: 1, sessions: [] },
       { ...none, name: 'jobs', ready: 1, taken: 1, came: 2, sessions: [12] },
       { ...none, name: 'idle', sessions: [13] },
     ]);
     for (let i = 0; i < 7; i++) enqueue(`q${i}`);
     enqueue('mail');
-    expect(shown(machine).map(({ name }) => name)).to.deep.equal(['q0', 'q1', 'q2', 'q3', 'q4', 'q5', 'q6', 'mail']);
+    expect(recentQueuesOf(machine).map(({ name }) => name)).to.deep.equal([
+      'q0',
+      'q1',
+      'q2',
+      'q3',
+      'q4',
+      'q5',
+      'q6',
+      'mail',
+    ]);
   });
 });

@@ -44,14 +44,23 @@ describe('recover: replay of a surviving log', () => {
   });
 
   /** Replays 20 entries that each open a session. Those for which `throws` is true throw after their effect. */
-  function replayOpenings(throws: (index: number) => boolean) {
+  function replaySessionOpens(throws: (index: number) => boolean) {
     GroupMachine.prototype.applyEntry = function (entry, at) {
       const applied = applyEntry.call(this, entry, at);
       if (throws(at.index)) throw new Error('a bug');
       return applied;
     };
-    const place = { group: 'c', session: 0, lane: 0, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal: '' };
-    const open = { ...place, operation: OPERATIONS['session.open'].number, body: encode(['client', 10_000]) };
+    const header = {
+      group: 'c',
+      session: 0,
+      lane: 0,
+      confirmed: 0,
+      deadline_ms: 0,
+      name: '',
+      fence: '',
+      principal: '',
+    };
+    const open = { ...header, operation: OPERATIONS['session.open'].number, body: encode(['client', 10_000]) };
     const proposals = Array.from({ length: 20 }, () => toProposal(encodeCommandEntry(encodeEnvelope(open))));
     const run = encodeEntryBatch('c', 1, 1, 0, proposals);
     const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
@@ -61,7 +70,7 @@ describe('recover: replay of a surviving log', () => {
   }
 
   it('skips and reports an entry that throws, discards its effect, and applies the later entries', async () => {
-    const { metadata, machine, faultyEntries } = await replayOpenings((index) => index === 2);
+    const { metadata, machine, faultyEntries } = await replaySessionOpens((index) => index === 2);
     expect(faultyEntries).to.deep.equal([{ index: 2, operation: 'session.open', error: 'a bug' }]);
     expect([1, 2, 20].map((session) => machine.service(SessionService)?.isOpen(session))).to.deep.equal([
       true,
@@ -72,6 +81,6 @@ describe('recover: replay of a surviving log', () => {
   });
 
   it('fails if every entry throws', async () => {
-    expect(await replayOpenings(() => true).catch((error: Error) => error.message)).to.equal('a bug');
+    expect(await replaySessionOpens(() => true).catch((error: Error) => error.message)).to.equal('a bug');
   });
 });

@@ -6,7 +6,7 @@ import { Redirects } from '../../node/requests/redirects.js';
 
 describe('member list that a node reports to clients', () => {
   /** Its log has a map as of entry 20, with n1; n1 was removed by entry 30, and it has written down who is left. */
-  function toldAt(applied: number): { ids: string[]; map: unknown } {
+  function reportedAt(applied: number): { ids: string[]; map: unknown } {
     const old = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '' }));
     const clusterMap =
       applied < 30 ? { changedIndex: 20, members: () => old } : { changedIndex: 30, members: () => old.slice(1) };
@@ -17,10 +17,10 @@ describe('member list that a node reports to clients', () => {
   }
 
   it('comes from the cluster map if that is current', () => {
-    expect(toldAt(30)).to.deep.equal({ ids: ['n2', 'n3'], map: 30 });
+    expect(reportedAt(30)).to.deep.equal({ ids: ['n2', 'n3'], map: 30 });
   });
 
   it('comes from the persisted members during log replay, because an older map includes removed nodes', () => {
-    expect(toldAt(25)).to.deep.equal({ ids: ['n2', 'n3'], map: 0 });
+    expect(reportedAt(25)).to.deep.equal({ ids: ['n2', 'n3'], map: 0 });
   });
 });

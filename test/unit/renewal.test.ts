@@ -9,11 +9,11 @@ const old = createSelfSigned('concord');
 const next = createSelfSigned('concord');
 
 /** Whether each of these nodes trusts what each shows. */
-function understand(nodes: readonly PemFiles[]): boolean {
-  const shown = nodes.map((files) => extractCertificates(parseCredentials(files).chain)[0]?.fingerprint256);
+function trustEachOther(nodes: readonly PemFiles[]): boolean {
+  const presented = nodes.map((files) => extractCertificates(parseCredentials(files).chain)[0]?.fingerprint256);
   return nodes.every(({ ca }) => {
-    const trusted = extractCertificates(ca).map((one) => one.fingerprint256);
-    return shown.every((one) => one !== undefined && trusted.includes(one));
+    const trusted = extractCertificates(ca).map((item) => item.fingerprint256);
+    return presented.every((item) => item !== undefined && trusted.includes(item));
   });
 }
 
@@ -23,9 +23,9 @@ describe('rotation of the shared certificate', () => {
     for (const step of RENEWAL_STEPS)
       for (const [i, files] of nodes.entries()) {
         nodes[i] = applyRenewalStep(step, files, next);
-        expect(understand(nodes), `${step} on node ${i}`).to.equal(true);
+        expect(trustEachOther(nodes), `${step} on node ${i}`).to.equal(true);
         expect(findNewestCertificate(nodes)).to.deep.equal({ cert: next.cert, key: next.key });
-        expect(nodes.every((one) => isStepApplied(step, one, next))).to.equal(i === 2);
+        expect(nodes.every((item) => isStepApplied(step, item, next))).to.equal(i === 2);
       }
     expect(nodes).to.deep.equal([next, next, next]);
   });

@@ -5,18 +5,18 @@ import { Groups } from '../../node/groups/groups.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { seededRandom } from '../simulation/time.js';
-import { GroupsWorld } from './groups-world.js';
+import { GroupsFixture } from './groups-world.js';
 
 const SESSIONS = 300;
 /** Entries of a shard that has little to apply. */
-const FEW = 60;
+const SHORT_LOG_ENTRIES = 60;
 
 /** The log of a node that opened sessions one by one: a run for each. */
 function recordedRuns(): { place: Buffer; run: RecoveredEntryBatch }[] {
-  const world = new GroupsWorld(['n1']);
-  world.lead('n1', 'c');
-  for (let i = 0; i < SESSIONS; i++) world.open('n1', 100_000);
-  const { log } = world.replica('n1', 'c').raft;
+  const fixture = new GroupsFixture(['n1']);
+  fixture.makeLeader('n1', 'c');
+  for (let i = 0; i < SESSIONS; i++) fixture.openSession('n1', 100_000);
+  const { log } = fixture.replica('n1', 'c').raft;
   const runs: { place: Buffer; run: RecoveredEntryBatch }[] = [];
   for (let at = 1; at <= log.last; ) {
     const place = log.batchAt(at)?.location as Buffer;
@@ -51,7 +51,7 @@ describe('log replay after a restart', () => {
         recoveredLog: new Map(
           [
             { id: 's0', runs: found },
-            { id: 's1', runs: found.slice(0, FEW) },
+            { id: 's1', runs: found.slice(0, SHORT_LOG_ENTRIES) },
             { id: 'c', runs: found },
           ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', batches: runs as never }]),
         ),
@@ -73,7 +73,7 @@ describe('log replay after a restart', () => {
   });
 
   /** Becomes leader of `c`, or of a shard, whose log is committed with that. */
-  function lead({ raft } = groups.coordination): void {
+  function becomeLeader({ raft } = groups.coordination): void {
     for (; !raft.isEstablishedLeader; now += 10) {
       groups.multiRaft.tick(now);
       const save = raft.takeWrite(now);
@@ -88,9 +88,9 @@ describe('log replay after a restart', () => {
     const inFlight: number[] = [];
     while (groups.coordination.applied < groups.coordination.raft.commit) {
       groups.apply();
-      const asked = order(reads.splice(0));
-      if (asked.length > 0) inFlight.push(asked.length);
-      for (const { place, done } of asked) {
+      const pending = order(reads.splice(0));
+      if (pending.length > 0) inFlight.push(pending.length);
+      for (const { place, done } of pending) {
         done(place);
         groups.apply();
       }
@@ -99,33 +99,33 @@ describe('log replay after a restart', () => {
   }
 
   it('reads 16 to 64 small entry batches concurrently, and each batch only once', () => {
-    lead();
+    becomeLeader();
     const { inFlight } = replay((all) => all);
     expect(Math.max(...inFlight)).to.be.within(16, 64);
-    expect(inFlight.reduce((sum, one) => sum + one)).to.equal(runs.length);
+    expect(inFlight.reduce((sum, count) => sum + count)).to.equal(runs.length);
   });
 
   it('rejects a read with NO_LEADER if it would have to wait long for the replay', () => {
-    lead();
-    let refusal: ConcordError | null | undefined;
+    becomeLeader();
+    let rejection: ConcordError | null | undefined;
     groups.coordination.confirmRead(now + 30_000, (error) => {
-      refusal = error;
+      rejection = error;
     });
-    const turn = () => {
+    const runIteration = () => {
       groups.propose(now);
       groups.takeOutput();
       groups.apply();
     };
-    turn();
-    turn();
-    expect(refusal, 'the read waits briefly first').to.equal(undefined);
+    runIteration();
+    runIteration();
+    expect(rejection, 'the read waits briefly first').to.equal(undefined);
     now += 250;
-    turn();
-    expect(refusal).to.include({ code: 'NO_LEADER', definite: true });
+    runIteration();
+    expect(rejection).to.include({ code: 'NO_LEADER', definite: true });
   });
 
   it('limits the time spent applying entries in one loop iteration', () => {
-    lead();
+    becomeLeader();
     const applied: number[] = [];
     isSlow = true;
     while (groups.coordination.applied < groups.coordination.raft.commit) {
@@ -139,8 +139,8 @@ describe('log replay after a restart', () => {
 
   it('replays the coordination group first, because the shards need its sessions and cluster map', () => {
     const [shard] = groups.shards();
-    lead(shard);
-    lead();
+    becomeLeader(shard);
+    becomeLeader();
     isSlow = true;
     while (groups.coordination.applied < groups.coordination.raft.commit) {
       for (const { place, done } of reads.splice(0)) done(place);
@@ -150,26 +150,26 @@ describe('log replay after a restart', () => {
   });
 
   it('replays a shard with a short log before a shard with a long log', () => {
-    const [long, brief] = groups.shards();
-    lead(long);
-    lead(brief);
+    const [long, short] = groups.shards();
+    becomeLeader(long);
+    becomeLeader(short);
     isSlow = true;
-    while (brief !== undefined && brief.applied < brief.raft.commit) {
+    while (short !== undefined && short.applied < short.raft.commit) {
       for (const { place, done } of reads.splice(0)) done(place);
       groups.apply();
     }
-    expect(brief?.applied).to.be.above(FEW);
+    expect(short?.applied).to.be.above(SHORT_LOG_ENTRIES);
     expect(long?.applied).to.be.below(SESSIONS / 10);
   });
 
   it('applies entries in log order, even if disk reads complete out of order', () => {
-    lead();
+    becomeLeader();
     replay((all) => all.reverse());
     expect([...groups.sessions.all()]).to.have.length(SESSIONS);
     const { machine } = groups.coordination;
-    const before = new GroupsWorld(['n1']);
-    before.lead('n1', 'c');
-    for (let i = 0; i < SESSIONS; i++) before.open('n1', 100_000);
+    const before = new GroupsFixture(['n1']);
+    before.makeLeader('n1', 'c');
+    for (let i = 0; i < SESSIONS; i++) before.openSession('n1', 100_000);
     expect(machine.fingerprint()).to.equal(before.replica('n1', 'c').machine.fingerprint());
   });
 });

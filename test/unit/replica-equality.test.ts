@@ -21,7 +21,7 @@ const BODY = Buffer.from([1]);
 const { MAX_SAFE_INTEGER } = Number;
 
 /** One replica, and the numbering of its entries and lanes. */
-class Group {
+class ReplicaDriver {
   time = 1000;
   version: number;
   readonly #id: string;
@@ -88,7 +88,7 @@ function resultOf(outcome: Outcome | undefined): unknown {
 describe('rate limiter across restarts', () => {
   /** The number of messages that a waiting worker gets when another worker's session ends a second after the last command. */
   function deliveredAfterSessionEnd(version: number, isRestarted: boolean): number {
-    const shard = new Group(version);
+    const shard = new ReplicaDriver(version);
     shard.run(1, 'queue.set', [10, null, null, null, null]);
     shard.run(1, 'queue.rate', [100]);
     shard.run(1, 'queue.produce', [new Array(40).fill([BODY, 0, 4, '', 0]), 0]);
@@ -109,7 +109,7 @@ describe('rate limiter across restarts', () => {
   });
 
   it('has no deadline after a restart for a queue that is below its rate limit', () => {
-    const shard = new Group(RULES_V4);
+    const shard = new ReplicaDriver(RULES_V4);
     shard.run(1, 'queue.rate', [100]);
     shard.restart();
     expect(shard.deadline).to.equal(Number.POSITIVE_INFINITY);
@@ -119,7 +119,7 @@ describe('rate limiter across restarts', () => {
 describe('schedule with a priority above 9', () => {
   for (const priority of [10, 2 ** 32 - 1])
     it(`keeps its messages across a restart, and delivers them under the v4 rules (priority ${priority})`, () => {
-      const shard = new Group(RULES_V3);
+      const shard = new ReplicaDriver(RULES_V3);
       shard.run(1, 'queue.schedule', ['urgent', BODY, priority, '', '', 1000, false]);
       shard.time += 1000;
       shard.apply(encodeTickEntry());
@@ -140,7 +140,7 @@ describe('cache key whose version exceeds 2^53 - 1', () => {
     [null, 'loads if the key was deleted, and increments its version again under the v4 rules'],
   ] as const)
     it(title, () => {
-      const shard = new Group(RULES_V3);
+      const shard = new ReplicaDriver(RULES_V3);
       const [grant] = shard.run(1, 'line.take', [3, 0]) as [number];
       shard.run(1, 'line.give', [['a', grant, 0, 0, [BODY, MAX_SAFE_INTEGER, 0, []]]]);
       expect(shard.run(1, 'line.write', [value, 0, null]), 'as in 0.2.0').to.eql([2 ** 53]);
@@ -155,7 +155,7 @@ describe('cache key whose version exceeds 2^53 - 1', () => {
 
 describe('error message that quotes a long argument', () => {
   it('is truncated, so that the cached response can be loaded for a retry', () => {
-    const group = new Group(RULES_V3, 'c');
+    const group = new ReplicaDriver(RULES_V3, 'c');
     const session = group.run(0, 'session.open', ['client', 10_000]) as number;
     group.run(session, 'file.revert', ['x'.repeat(1024), 1]);
     const outcome = group.outcome(session, 1);

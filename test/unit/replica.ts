@@ -17,12 +17,12 @@ export interface EnvelopeOptions {
 }
 
 /** The argument of an operation, encoded. */
-export function bodyOf<N extends OperationName>(_name: N, argument: ArgumentOf<N>): Buffer {
+export function encodeArgument<N extends OperationName>(_name: N, argument: ArgumentOf<N>): Buffer {
   return encode(argument);
 }
 
 /** The envelope of a command. */
-export function envelopeOf<N extends OperationName>(
+export function commandEnvelope<N extends OperationName>(
   group: string,
   session: number,
   lane: number,
@@ -40,12 +40,12 @@ export function envelopeOf<N extends OperationName>(
     fence: options.fence ?? '',
     principal: '',
     operation: OPERATIONS[name].number,
-    body: bodyOf(name, argument),
+    body: encodeArgument(name, argument),
   });
 }
 
 /** An outcome as one looks at it: the value of a result, the code of a refusal, 'PENDING'; undefined when there is none. */
-export function answer(outcome: Outcome | undefined): unknown {
+export function responseOf(outcome: Outcome | undefined): unknown {
   switch (outcome?.form) {
     case 'result':
       return decode(outcome.bytes);
@@ -59,7 +59,7 @@ export function answer(outcome: Outcome | undefined): unknown {
 }
 
 /** The bytes of a small value. */
-export function valueBytes(value: unknown): Buffer {
+export function encodedValue(value: unknown): Buffer {
   return encode(value);
 }
 
@@ -79,7 +79,7 @@ export const anyValue: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
 })).value;
 
 /** A machine with the index and the cluster time that it has come to. */
-export class Replica {
+export class TestReplica {
   readonly machine: GroupMachine;
   index = 0;
   time = 0;
@@ -101,7 +101,7 @@ export class Replica {
     argument: ArgumentOf<N>,
     options: EnvelopeOptions = {},
   ): ApplyResult {
-    const envelope = envelopeOf(this.machine.group, session, lane, name, argument, options);
+    const envelope = commandEnvelope(this.machine.group, session, lane, name, argument, options);
     const known = this.machine.hasLane(session) || this.machine.group === 'c';
     return this.apply(
       known ? encodeCommandEntry(envelope) : encodeFirstCommandEntry(this.machine.sweptIndex, envelope),
@@ -109,24 +109,24 @@ export class Replica {
   }
 
   /** Applies a command and gives its answer. */
-  ask<N extends OperationName>(
+  execute<N extends OperationName>(
     session: number,
     lane: number,
     name: N,
     argument: ArgumentOf<N>,
     options: EnvelopeOptions = {},
   ): unknown {
-    return answer(this.run(session, lane, name, argument, options).outcome);
+    return responseOf(this.run(session, lane, name, argument, options).outcome);
   }
 
   /** Lets cluster time pass, then applies a tick. */
-  wait(ms: number): ApplyResult {
+  advance(ms: number): ApplyResult {
     this.time += ms;
     return this.apply(encodeTickEntry());
   }
 
   /** The answer to a read. */
-  look<N extends OperationName>(name: N, argument: ArgumentOf<N>, about = ''): unknown {
-    return answer(this.machine.read(OPERATIONS[name].number, bodyOf(name, argument), about));
+  query<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): unknown {
+    return responseOf(this.machine.read(OPERATIONS[name].number, encodeArgument(name, argument), target));
   }
 }

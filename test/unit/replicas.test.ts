@@ -6,14 +6,14 @@ import type { GroupMachine } from '../../node/services/group-machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { anyEntry, openEntry } from './entries.js';
-import { Replica, valueBytes } from './replica.js';
-import { restless } from './restless-table.js';
-import { feedRows, rowsOf } from './strict-tables.js';
+import { encodedValue, TestReplica } from './replica.js';
+import { rebuildingTable } from './restless-table.js';
+import { loadRows, rowsOf } from './strict-tables.js';
 
-const A = 11;
-const B = 12;
+const SESSION_A = 11;
+const SESSION_B = 12;
 
-const shard = () => new Replica(createShardMachine('s0'));
+const shard = () => new TestReplica(createShardMachine('s0'));
 
 describe('determinism of replicas', () => {
   const machineOf = (group: 'c' | 's0', tables: Tables): GroupMachine =>
@@ -25,29 +25,29 @@ describe('determinism of replicas', () => {
         fc.property(
           fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 0, 3)), { maxLength: 120, size: 'max' }),
           fc.nat(120),
-          (list, restart) => {
+          (list, restartAt) => {
             const plain = machineOf(group, new Tables());
-            const stirred = machineOf(group, new Tables(restless));
+            const rebuilt = machineOf(group, new Tables(rebuildingTable));
             let tables = new Tables();
             let restarted = machineOf(group, tables);
             let time = 0;
             // In `c`, the sessions that the entries are about are opened first: their ids are the indexes of these entries.
             const opened = [1, 2, 3, 4, 5].map((): [Buffer, number] => [openEntry('cli-1', 10_000), 0]);
-            [...opened, ...list].forEach(([one, ms], i) => {
-              if (i === restart) {
+            [...opened, ...list].forEach(([entry, ms], i) => {
+              if (i === restartAt) {
                 const rows = rowsOf(tables);
                 tables = new Tables();
                 restarted = machineOf(group, tables);
-                feedRows(rows, tables);
+                loadRows(rows, tables);
                 restarted.onRestored(time);
               }
               time += ms;
               const at = { index: i + 1, term: 1, time };
-              const applied = plain.applyEntry(one, at);
-              expect(stirred.applyEntry(one, at)).to.deep.equal(applied);
-              expect(restarted.applyEntry(one, at)).to.deep.equal(applied);
+              const applied = plain.applyEntry(entry, at);
+              expect(rebuilt.applyEntry(entry, at)).to.deep.equal(applied);
+              expect(restarted.applyEntry(entry, at)).to.deep.equal(applied);
             });
-            expect(stirred.fingerprint()).to.equal(plain.fingerprint());
+            expect(rebuilt.fingerprint()).to.equal(plain.fingerprint());
             expect(restarted.fingerprint()).to.equal(plain.fingerprint());
             expect(restarted.deadline()).to.equal(plain.deadline());
           },
@@ -60,25 +60,25 @@ describe('determinism of replicas', () => {
   it('produces a different fingerprint for each different state', () => {
     const seen = new Set<string>();
     const s0 = shard();
-    const note = (): void => {
-      const now = s0.machine.fingerprint();
-      expect(seen.has(now)).to.equal(false);
-      seen.add(now);
+    const expectNewFingerprint = (): void => {
+      const fingerprint = s0.machine.fingerprint();
+      expect(seen.has(fingerprint)).to.equal(false);
+      seen.add(fingerprint);
     };
-    note();
-    s0.run(A, 1, 'queue.enqueue', [valueBytes('x')]);
-    note();
-    s0.run(B, 1, 'queue.dequeue', [0]);
-    note();
-    s0.run(B, 2, 'queue.dequeue', [10]);
-    note();
-    s0.wait(10);
-    note();
-    s0.run(B, 3, 'lane.confirm', [[2]]);
-    note();
+    expectNewFingerprint();
+    s0.run(SESSION_A, 1, 'queue.enqueue', [encodedValue('x')]);
+    expectNewFingerprint();
+    s0.run(SESSION_B, 1, 'queue.dequeue', [0]);
+    expectNewFingerprint();
+    s0.run(SESSION_B, 2, 'queue.dequeue', [10]);
+    expectNewFingerprint();
+    s0.advance(10);
+    expectNewFingerprint();
+    s0.run(SESSION_B, 3, 'lane.confirm', [[2]]);
+    expectNewFingerprint();
     s0.apply(encodeSweepEntry(50, []));
-    note();
-    s0.apply(encodeSweepEntry(50, [A]));
-    note();
+    expectNewFingerprint();
+    s0.apply(encodeSweepEntry(50, [SESSION_A]));
+    expectNewFingerprint();
   });
 });

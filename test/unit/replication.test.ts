@@ -14,25 +14,25 @@ import { summarizeHealth } from '../../tui/session/verdict.js';
 import { formatToleranceLines } from '../../tui/words/tolerance-text.js';
 import { SimulatedTime } from '../simulation/time.js';
 import { addressOf, groupState, leaderState, statusEvent } from '../terminal/screen-world.js';
-import { HOST, PEERS } from './keeping-world.js';
-import { MapGroup } from './map-words.js';
-import { code, contextOf, FakeCluster, reply, result, statusBut } from './terminal-fakes.js';
-import { Watched } from './watched-screen.js';
+import { STUB_HOST, STUB_PEERS } from './keeping-world.js';
+import { ClusterMapFixture } from './map-words.js';
+import { createContext, FakeCluster, runForErrorCode, runForResult, runLine, statusWithout } from './terminal-fakes.js';
+import { HeadlessScreen } from './watched-screen.js';
 
 const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
 describe('the settings `replicas` and `zone`', () => {
-  const told = (...flags: string[]) =>
+  const configWith = (...flags: string[]) =>
     readConfig(['--id', 'n1', '--listen', '127.0.0.1:1', '--data', 'd', '--peers', 'n1=127.0.0.1:1', ...flags], '1');
 
   it('accepts `copies` as the old name of `replicas`, unless their values differ', () => {
-    for (const flag of ['--replicas', '--copies']) expect(told(flag, '5')).to.include({ replicas: 5, copies: 5 });
-    expect(() => told('--replicas', '3', '--copies', '5')).to.throw('newer name replicas');
+    for (const flag of ['--replicas', '--copies']) expect(configWith(flag, '5')).to.include({ replicas: 5, copies: 5 });
+    expect(() => configWith('--replicas', '3', '--copies', '5')).to.throw('newer name replicas');
   });
 
   it('rejects a zone name that the cluster map would reject', () => {
-    expect(told('--zone', 'eu-west-1a').zone).to.equal('eu-west-1a');
-    expect(() => told('--zone', 'rack 1')).to.throw('zone: must be');
+    expect(configWith('--zone', 'eu-west-1a').zone).to.equal('eu-west-1a');
+    expect(() => configWith('--zone', 'rack 1')).to.throw('zone: must be');
   });
 
   it('reads replicas and zones from the configuration file of a local cluster', () => {
@@ -44,9 +44,9 @@ describe('the settings `replicas` and `zone`', () => {
 
 describe('the zone of a member on the cluster map', () => {
   it('can be set only for a member, and is deleted when the member is removed', () => {
-    const c = new MapGroup().found(1).place(['s0', 1, ['n1', 'n2'], '']);
-    const client = c.group.session();
-    const set = (id: string, zone: string) => client.run('member.zone', [id, zone]).now;
+    const c = new ClusterMapFixture().bootstrap(1).place(['s0', 1, ['n1', 'n2'], '']);
+    const client = c.group.openSession();
+    const set = (id: string, zone: string) => client.run('member.zone', [id, zone]).status;
     expect([set('n3', 'a'), set('n3', 'a'), set('n3', 'a b'), set('n9', 'a')]).to.deep.equal([
       true,
       false,
@@ -55,11 +55,11 @@ describe('the zone of a member on the cluster map', () => {
     ]);
     c.leave('n3');
     expect(c.map.zoneOf('n3')).to.equal('a');
-    expect([c.gone('n3').map.zoneOf('n3'), set('n3', 'a')]).to.deep.equal(['', 'UNKNOWN_NODE']);
+    expect([c.completeRemoval('n3').map.zoneOf('n3'), set('n3', 'a')]).to.deep.equal(['', 'UNKNOWN_NODE']);
   });
 
   it('is reported again after a delay, until the cluster map matches the setting', () => {
-    const { map } = new MapGroup().found();
+    const { map } = new ClusterMapFixture().bootstrap();
     const pending: (() => void)[] = [];
     const reporter = new ZoneReporter('n1', 'a', { map: () => map, report: (done) => pending.push(done) });
     const reportsBy = (now: number) => {
@@ -77,31 +77,31 @@ describe("choice of a cache's backup replica with zones", () => {
     const zones = new Map<string, string>();
     let up = ['n2', 'n3'];
     const host = {
-      ...HOST,
+      ...STUB_HOST,
       alarms: new TimerHeap(new SimulatedTime().createProcess('n1')),
       session: { id: 1, state: 'open' as const },
     };
-    const keeping = new BackupReplication(host, {
-      ...PEERS,
+    const replication = new BackupReplication(host, {
+      ...STUB_PEERS,
       self: 'n1',
       sessions: (from) => [1, 2, 3].filter((id) => id >= from).map((id) => ({ id, node: `n${id}` })),
       connected: () => up,
       zoneOf: (id) => zones.get(id) ?? '',
       send: () => {},
     });
-    keeping.checkSessions();
-    expect(keeping.backupNode).to.equal('n2');
+    replication.checkSessions();
+    expect(replication.backupNode).to.equal('n2');
     zones.set('n1', 'a').set('n2', 'a').set('n3', 'b');
-    keeping.chooseBackup();
-    expect(keeping.backupNode).to.equal('n3');
+    replication.chooseBackup();
+    expect(replication.backupNode).to.equal('n3');
     up = ['n2'];
-    keeping.chooseBackup();
-    expect(keeping.backupNode).to.equal('n2');
+    replication.chooseBackup();
+    expect(replication.backupNode).to.equal('n2');
   });
 });
 
 describe('failure tolerance reported by `status`', () => {
-  interface Scene {
+  interface ToleranceScenario {
     /** The voters of the only shard. */
     readonly shard: string;
     readonly c?: string;
@@ -111,7 +111,13 @@ describe('failure tolerance reported by `status`', () => {
     readonly down?: string;
   }
 
-  function surveyOf({ shard, c = FIVE.join(' '), replicas = 3, zones = '-----', down = '' }: Scene): ClusterStatus {
+  function clusterStatusOf({
+    shard,
+    c = FIVE.join(' '),
+    replicas = 3,
+    zones = '-----',
+    down = '',
+  }: ToleranceScenario): ClusterStatus {
     const members = FIVE.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
     const groups = { c: groupState({ voters: c.split(' ') }), s0: groupState({ voters: shard.split(' ') }) };
     const state = { replicas, members, groups } as unknown as NodeState;
@@ -128,9 +134,9 @@ describe('failure tolerance reported by `status`', () => {
     };
   }
 
-  function lines(scene: Scene): string[] {
-    const nodes = FIVE.map((id, i) => ({ id, zone: scene.zones?.[i]?.replace('-', '') || null }));
-    return formatToleranceLines(computeTolerance(surveyOf(scene)), nodes);
+  function lines(scenario: ToleranceScenario): string[] {
+    const nodes = FIVE.map((id, i) => ({ id, zone: scenario.zones?.[i]?.replace('-', '') || null }));
+    return formatToleranceLines(computeTolerance(clusterStatusOf(scenario)), nodes);
   }
 
   it('reports one node failure for five nodes with three replicas, and the command to raise it', () => {
@@ -149,19 +155,25 @@ describe('failure tolerance reported by `status`', () => {
       'survives 2 node failures (5 nodes, replication factor 5)',
     );
     const zoneFailures = (shard: string, c: string) =>
-      computeTolerance(surveyOf({ shard, c, zones: 'aaabc' })).zone_failures;
-    const even = 'n1 n4 n5';
+      computeTolerance(clusterStatusOf({ shard, c, zones: 'aaabc' })).zone_failures;
+    const onePerZone = 'n1 n4 n5';
     expect([
-      zoneFailures(even, even),
-      zoneFailures('n1 n2 n4', even),
-      zoneFailures(even, FIVE.join(' ')),
+      zoneFailures(onePerZone, onePerZone),
+      zoneFailures('n1 n2 n4', onePerZone),
+      zoneFailures(onePerZone, FIVE.join(' ')),
     ]).to.deep.equal([1, 0, 0]);
   });
 
   it('reports the remaining tolerance separately while nodes are down', () => {
-    const left = (down: string) => computeTolerance(surveyOf({ shard: FIVE.join(' '), replicas: 5, down }));
-    expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => left(down).node_failures_left)).to.deep.equal([2, 1, 0, null]);
-    expect(left('n1 n2').node_failures).to.equal(2);
+    const toleranceWith = (down: string) =>
+      computeTolerance(clusterStatusOf({ shard: FIVE.join(' '), replicas: 5, down }));
+    expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => toleranceWith(down).node_failures_left)).to.deep.equal([
+      2,
+      1,
+      0,
+      null,
+    ]);
+    expect(toleranceWith('n1 n2').node_failures).to.equal(2);
   });
 
   it('reports the outage instead while there is no quorum', () => {
@@ -171,8 +183,8 @@ describe('failure tolerance reported by `status`', () => {
   });
 
   it('accounts for files, which need a majority of all members', () => {
-    const scene = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
-    expect(lines(scene).at(-1)).to.equal('with the nodes that are up now, survives no further node failure');
+    const scenario = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
+    expect(lines(scenario).at(-1)).to.equal('with the nodes that are up now, survives no further node failure');
   });
 
   it('names the nodes without a zone, and the number of zones needed', () => {
@@ -186,12 +198,14 @@ describe('failure tolerance reported by `status`', () => {
       const replica = id === 'n1' ? leaderState(id, { voters: FIVE }) : groupState({ voters: FIVE });
       return statusEvent(id, { c: replica, s0: replica }, { members });
     });
-    const verdict = (running: number) => {
+    const healthSummary = (running: number) => {
       const processes = FIVE.map((id, i): [string, 'running' | 'killed'] => [id, i < running ? 'running' : 'killed']);
-      const { label, texts } = summarizeHealth(new Watched().tell(...states).processes(...processes).state);
+      const { label, texts } = summarizeHealth(
+        new HeadlessScreen().observe(...states).setProcesses(...processes).state,
+      );
       return label + texts[0];
     };
-    expect([5, 4, 3, 2].map(verdict)).to.deep.equal([
+    expect([5, 4, 3, 2].map(healthSummary)).to.deep.equal([
       'AVAILABLE, any 2 nodes can fail',
       'AVAILABLE, but n5 is missing',
       'AVAILABLE, but one more failure stops it',
@@ -201,24 +215,25 @@ describe('failure tolerance reported by `status`', () => {
 });
 
 describe('the command `replicas`', () => {
-  const context = (answer: unknown) => contextOf(new FakeCluster({ 'shard.replicas': answer, status: statusBut() }));
+  const context = (response: unknown) =>
+    createContext(new FakeCluster({ 'shard.replicas': response, status: statusWithout() }));
 
   it('counts as a change only if a replication factor is given', () => {
     expect([parseCommand('replicas').effect, parseCommand('replicas 5').effect]).to.deep.equal(['reads', 'changes']);
   });
 
   it('returns the new and the previous factor, and warns about an even one', async () => {
-    expect(await result(context(3), 'replicas 5')).to.include({ replicas: 5, previous: 3 });
-    expect(JSON.stringify(await reply(context(3), 'replicas 4'))).to.contain('prefer an odd number');
+    expect(await runForResult(context(3), 'replicas 5')).to.include({ replicas: 5, previous: 3 });
+    expect(JSON.stringify(await runLine(context(3), 'replicas 4'))).to.contain('prefer an odd number');
   });
 
   it('rejects a replication factor outside 1 to 9', async () => {
-    expect(await code(context(3), 'replicas 10')).to.equal('USAGE');
+    expect(await runForErrorCode(context(3), 'replicas 10')).to.equal('USAGE');
     expect(() => parseCommand('replicas 0')).to.throw('1 to 9,');
   });
 
   it('names the required release if the nodes are too old', async () => {
     for (const line of ['replicas', 'replicas 5'])
-      expect(JSON.stringify(await reply(context(new ConcordError('UNKNOWN_COMMAND')), line))).to.contain('0.3.0');
+      expect(JSON.stringify(await runLine(context(new ConcordError('UNKNOWN_COMMAND')), line))).to.contain('0.3.0');
   });
 });

@@ -27,7 +27,7 @@ function resolverWithFakeDns() {
       resolver.destination({ host, port: 1 }).lookup(host, { all: true }, (error, found) => {
         results.push(error?.code ?? (found as LookupAddress[]).map(({ address }) => address).join());
       }),
-    answer: (...addresses: string[]) =>
+    respond: (...addresses: string[]) =>
       lookups.shift()?.done(
         null,
         addresses.map((address) => ({ address, family: 4 })),
@@ -41,37 +41,37 @@ function resolverWithFakeDns() {
 
 describe('DNS resolver', () => {
   it('shares one lookup among concurrent connection attempts, and starts a new one afterwards', () => {
-    const { resolve, answer, results } = resolverWithFakeDns();
+    const { resolve, respond, results } = resolverWithFakeDns();
     resolve('a');
     resolve('a');
-    answer('127.0.0.1');
+    respond('127.0.0.1');
     resolve('a');
-    answer('127.0.0.2');
+    respond('127.0.0.2');
     expect(results).to.deep.equal(['127.0.0.1', '127.0.0.1', '127.0.0.2']);
   });
 
   it('runs at most two lookups at a time', () => {
-    const { resolve, answer, lookups } = resolverWithFakeDns();
+    const { resolve, respond, lookups } = resolverWithFakeDns();
     for (const host of ['a', 'b', 'c', 'd']) resolve(host);
     expect(lookups.map(({ host }) => host)).to.deep.equal(['a', 'b']);
-    answer('127.0.0.1');
+    respond('127.0.0.1');
     expect(lookups.map(({ host }) => host)).to.deep.equal(['b', 'c']);
   });
 
   it('uses the previous result while a lookup is slow, and the late result for the next attempt', () => {
-    const { resolve, answer, fireTimers, results } = resolverWithFakeDns();
+    const { resolve, respond, fireTimers, results } = resolverWithFakeDns();
     for (const address of ['127.0.0.1', '127.0.0.2', '127.0.0.3']) {
       resolve('a');
       fireTimers();
-      answer(address);
+      respond(address);
     }
     expect(results).to.deep.equal(['127.0.0.1', '127.0.0.1', '127.0.0.2']);
   });
 
   it('uses the previous result if DNS fails, but not if the name no longer exists', () => {
-    const { resolve, answer, fail, results } = resolverWithFakeDns();
+    const { resolve, respond, fail, results } = resolverWithFakeDns();
     resolve('a');
-    answer('127.0.0.1');
+    respond('127.0.0.1');
     for (const code of ['EAI_AGAIN', 'ENOTFOUND', 'EAI_AGAIN']) {
       resolve('a');
       fail(code);
@@ -80,10 +80,10 @@ describe('DNS resolver', () => {
   });
 
   it('varies the order of addresses on later connection attempts', () => {
-    const { resolve, answer, results } = resolverWithFakeDns();
+    const { resolve, respond, results } = resolverWithFakeDns();
     for (let i = 0; i < 2; i++) {
       resolve('a');
-      answer('127.0.0.1', '127.0.0.2');
+      respond('127.0.0.1', '127.0.0.2');
     }
     expect(results).to.deep.equal(['127.0.0.1,127.0.0.2', '127.0.0.2,127.0.0.1']);
   });

@@ -6,16 +6,16 @@ import type { TableFactory } from '../../node/services/tables.js';
  * A table that is made anew, its rows put in backwards, every few changes: as replicas built from snapshots differ in history. It is
  * to be looked at, and cannot be cut.
  */
-export const restless: TableFactory = (key, row) => {
+export const rebuildingTable: TableFactory = (key, row) => {
   let inner = new StoredTable(key, row);
   let changes = 0;
-  const stir = (): void => {
+  const maybeRebuild = (): void => {
     if (++changes % 5 !== 0) return;
     const rows = [...inner.scan()].reverse();
     inner = new StoredTable(key, row);
-    for (const [one, value] of rows) inner.put(one, value);
+    for (const [rowKey, value] of rows) inner.put(rowKey, value);
   };
-  const refuse = (): never => {
+  const unsupported = (): never => {
     throw new Error('a rebuilding table cannot be checkpointed');
   };
   return {
@@ -27,19 +27,19 @@ export const restless: TableFactory = (key, row) => {
     get version() {
       return inner.version;
     },
-    get: (one) => inner.get(one),
-    touch: (one) => inner.touch(one),
-    put(one, value) {
-      inner.put(one, value);
-      stir();
+    get: (rowKey) => inner.get(rowKey),
+    touch: (rowKey) => inner.touch(rowKey),
+    put(rowKey, value) {
+      inner.put(rowKey, value);
+      maybeRebuild();
     },
-    delete: (one) => inner.delete(one),
+    delete: (rowKey) => inner.delete(rowKey),
     first: () => inner.first(),
     scan: (from, to) => [...inner.scan(from, to)][Symbol.iterator](),
     rows: () => inner.rows(),
-    load: (one, value) => inner.load(one, value),
-    beginCheckpoint: refuse,
-    write: refuse,
-    onFlushed: refuse,
+    load: (rowKey, value) => inner.load(rowKey, value),
+    beginCheckpoint: unsupported,
+    write: unsupported,
+    onFlushed: unsupported,
   };
 };

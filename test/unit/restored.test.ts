@@ -18,63 +18,71 @@ import type { ResourceUsage } from '../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { anyDate, anyEntry } from './entries.js';
-import { lockEntries, steps as lockSteps } from './lock-entries.js';
+import { anyEntry, anyTimestampEntry } from './entries.js';
+import { lockEntries, lockSteps } from './lock-entries.js';
 import { mapEntries, mapSteps } from './map-entries.js';
-import { answer, envelopeOf } from './replica.js';
-import { feedRows, StrictTables } from './strict-tables.js';
+import { commandEnvelope, responseOf } from './replica.js';
+import { loadRows, StrictTables } from './strict-tables.js';
 
 /** An entry, and the time that passes before it, ms. */
-type Entries = readonly (readonly [Buffer, number])[];
+type TimedEntries = readonly (readonly [Buffer, number])[];
 
-type Group = 'c' | 's0';
+type GroupName = 'c' | 's0';
 
 /** How a machine looks from outside. */
-interface Looks {
+interface ObservedState {
   readonly fingerprint: string;
   readonly deadline: number;
   readonly holdings: ResourceUsage;
   /** What it answers to all kinds of reads, and its fencing floor in `c`. */
-  readonly answers: readonly unknown[];
+  readonly responses: readonly unknown[];
 }
 
 /** What was flushed: the rows, and how the machine looked when they were cut. */
-interface Checkpoint {
+interface FlushedCheckpoint {
   readonly rows: ReadonlyMap<string, string>;
   /** Entries that were applied. */
   readonly count: number;
   readonly time: number;
-  readonly looks: Looks;
+  readonly observedState: ObservedState;
 }
 
 /** One thing that is done between two entries. */
-type Act = { readonly do: 'cut' | 'restart' } | { readonly do: 'tell'; readonly bytes_max: number };
+type CheckpointAction = { readonly do: 'cut' | 'restart' } | { readonly do: 'tell'; readonly bytes_max: number };
 
-const act: fc.Arbitrary<Act> = fc.oneof(
-  { weight: 3, arbitrary: fc.constant<Act>({ do: 'cut' }) },
-  { weight: 6, arbitrary: fc.integer({ min: 1, max: 2000 }).map((bytes_max): Act => ({ do: 'tell', bytes_max })) },
-  { weight: 1, arbitrary: fc.constant<Act>({ do: 'restart' }) },
+const action: fc.Arbitrary<CheckpointAction> = fc.oneof(
+  { weight: 3, arbitrary: fc.constant<CheckpointAction>({ do: 'cut' }) },
+  {
+    weight: 6,
+    arbitrary: fc.integer({ min: 1, max: 2000 }).map((bytes_max): CheckpointAction => ({ do: 'tell', bytes_max })),
+  },
+  { weight: 1, arbitrary: fc.constant<CheckpointAction>({ do: 'restart' }) },
 );
-const acts = fc.array(fc.tuple(fc.nat(120), act), { maxLength: 90, size: 'max' });
+const anyActions = fc.array(fc.tuple(fc.nat(120), action), { maxLength: 90, size: 'max' });
 
 /** A node's replica: applies entries, is cut now and then, and begins anew from its state store and the log behind it. */
-class Node {
+class CheckpointedReplica {
   tables = new StrictTables();
   machine: GroupMachine;
   #locks: LockService | undefined;
-  readonly group: Group;
+  readonly group: GroupName;
   /** The log, and what each entry brought about. */
   readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];
   time = 0;
   #cut:
-    | { readonly rows: CheckpointView; readonly looks: Looks; readonly count: number; readonly time: number }
+    | {
+        readonly rows: CheckpointView;
+        readonly observedState: ObservedState;
+        readonly count: number;
+        readonly time: number;
+      }
     | undefined;
-  #flushed: Checkpoint;
+  #flushed: FlushedCheckpoint;
 
-  constructor(group: Group) {
+  constructor(group: GroupName) {
     this.group = group;
-    this.machine = this.#make();
-    this.#flushed = { rows: new Map(), count: 0, time: 0, looks: this.#looks() };
+    this.machine = this.#createMachine();
+    this.#flushed = { rows: new Map(), count: 0, time: 0, observedState: this.#observedState() };
   }
 
   apply(entry: Buffer, ms: number): void {
@@ -83,18 +91,18 @@ class Node {
     this.log.push({ entry, time: this.time, applied });
   }
 
-  do(act: Act): void {
-    switch (act.do) {
+  do(action: CheckpointAction): void {
+    switch (action.do) {
       case 'cut':
         this.#cut ??= {
-          looks: this.#looks(),
+          observedState: this.#observedState(),
           rows: this.machine.beginCheckpoint(),
           count: this.log.length,
           time: this.time,
         };
         break;
       case 'tell':
-        this.tell(act.bytes_max);
+        this.writeSlice(action.bytes_max);
         break;
       case 'restart':
         this.restart();
@@ -104,63 +112,63 @@ class Node {
 
   /** Begins anew: it comes to where it was, and every entry brings about what it did. */
   restart(): void {
-    const looked = this.#looks();
-    const { rows, count, time, looks } = this.#flushed;
+    const before = this.#observedState();
+    const { rows, count, time, observedState } = this.#flushed;
     this.tables = new StrictTables();
-    this.machine = this.#make();
-    feedRows(rows, this.machine);
+    this.machine = this.#createMachine();
+    loadRows(rows, this.machine);
     this.machine.onRestored(time);
-    expect(this.#looks()).to.deep.equal(looks);
+    expect(this.#observedState()).to.deep.equal(observedState);
     expect(this.tables.dirtyBytes).to.equal(0);
     this.log.slice(count).forEach(({ entry, time: at, applied }, i) => {
       expect(this.machine.applyEntry(entry, { index: count + i + 1, term: 1, time: at })).to.deep.equal(applied);
     });
-    expect(this.#looks()).to.deep.equal(looked);
+    expect(this.#observedState()).to.deep.equal(before);
     this.#cut = undefined;
   }
 
-  tell(bytes_max: number): void {
+  writeSlice(bytes_max: number): void {
     if (this.#cut === undefined || this.#cut.rows.next(bytes_max) !== null) return;
-    const { rows, looks, count, time } = this.#cut;
+    const { rows, observedState, count, time } = this.#cut;
     rows.onFlushed();
-    this.#flushed = { rows: new Map(this.tables.store), looks, count, time };
+    this.#flushed = { rows: new Map(this.tables.store), observedState, count, time };
     this.#cut = undefined;
   }
 
   finish(): void {
-    while (this.#cut !== undefined) this.tell(1000);
+    while (this.#cut !== undefined) this.writeSlice(1000);
     this.do({ do: 'cut' });
-    while (this.#cut !== undefined) this.tell(1000);
+    while (this.#cut !== undefined) this.writeSlice(1000);
     this.restart();
   }
 
-  #make(): GroupMachine {
+  #createMachine(): GroupMachine {
     if (this.group === 's0') return createShardMachine('s0', this.tables);
     const { machine, locks } = createCoordinationMachine(this.tables);
     this.#locks = locks;
     return machine;
   }
 
-  #looks(): Looks {
+  #observedState(): ObservedState {
     const { machine } = this;
-    const answers = READS[this.group].map(([name, argument]) => {
-      return answer(machine.read(OPERATIONS[name].number, encode(argument)));
+    const responses = READS[this.group].map(([name, argument]) => {
+      return responseOf(machine.read(OPERATIONS[name].number, encode(argument)));
     });
-    if (this.#locks !== undefined) answers.push(this.#locks.lowestHeldToken(BEHIND_ALL));
+    if (this.#locks !== undefined) responses.push(this.#locks.lowestHeldToken(INDEX_BEYOND_LOG));
     return {
       fingerprint: machine.fingerprint(),
       deadline: machine.deadline(),
       holdings: machine.resourceUsage(),
-      answers,
+      responses,
     };
   }
 }
 
 /** An index that no entry has. */
-const BEHIND_ALL = 2 ** 50;
+const INDEX_BEYOND_LOG = 2 ** 50;
 
 const NAMES = ['a', 'b', 'c'];
-const READS: Readonly<Record<Group, readonly (readonly [OperationName, unknown])[]>> = {
+const READS: Readonly<Record<GroupName, readonly (readonly [OperationName, unknown])[]>> = {
   c: [
     ['session.list', []],
     ['lock.list', ['*', 0, 100]],
@@ -173,12 +181,12 @@ const READS: Readonly<Record<Group, readonly (readonly [OperationName, unknown])
   s0: [['queue.size', []]],
 };
 
-function goesOn(group: Group, entries: fc.Arbitrary<Entries>, runs: number): void {
+function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>, runs: number): void {
   fc.assert(
-    fc.property(entries, acts, (list, plan) => {
-      const node = new Node(group);
+    fc.property(entries, anyActions, (list, plan) => {
+      const node = new CheckpointedReplica(group);
       list.forEach(([entry, ms], i) => {
-        for (const [when, what] of plan) if (when === i) node.do(what);
+        for (const [position, step] of plan) if (position === i) node.do(step);
         node.apply(entry, ms);
         if (i % 8 === 0) node.tables.check();
       });
@@ -189,7 +197,7 @@ function goesOn(group: Group, entries: fc.Arbitrary<Entries>, runs: number): voi
 }
 
 /** Entries of a shard: sessions that enqueue, take, wait, give up, confirm; sweeps; fences. Numbers in order, but for a void. */
-const shardEntries: fc.Arbitrary<Entries> = (() => {
+const shardEntries: fc.Arbitrary<TimedEntries> = (() => {
   const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
     argument.map((value) => ({ name: name as OperationName, value: value as unknown }));
   const body = fc.uint8Array({ maxLength: 60 }).map((bytes) => [Buffer.from(bytes)] as [Buffer]);
@@ -209,14 +217,14 @@ const shardEntries: fc.Arbitrary<Entries> = (() => {
     },
   );
   const session = fc.constantFrom(1, 2, 3, 4);
-  const one = fc.oneof(
+  const anyStep = fc.oneof(
     { weight: 20, arbitrary: fc.record({ of: session, what: commands, fence }) },
     { weight: 1, arbitrary: fc.array(session, { maxLength: 2 }).map((swept) => ({ swept })) },
     { weight: 1, arbitrary: fc.nat(9).map((floor) => ({ floor })) },
-    { weight: 1, arbitrary: anyDate.map((date) => ({ date })) },
+    { weight: 1, arbitrary: anyTimestampEntry.map((date) => ({ date })) },
     { weight: 1, arbitrary: fc.constant(null) },
   );
-  const list = fc.array(fc.tuple(one, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), { maxLength: 120, size: 'max' });
+  const list = fc.array(fc.tuple(anyStep, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), { maxLength: 120, size: 'max' });
   return list.map((all) => {
     const last = new Map<number, number>();
     return all.map(([step, ms, back], i): [Buffer, number] => {
@@ -224,7 +232,7 @@ const shardEntries: fc.Arbitrary<Entries> = (() => {
       if ('date' in step) return [step.date, ms];
       if ('floor' in step) return [encodeFencesEntry(step.floor), ms];
       if ('swept' in step) {
-        for (const gone of step.swept) last.delete(gone);
+        for (const ended of step.swept) last.delete(ended);
         return [encodeSweepEntry(i + 5, step.swept), ms];
       }
       const { of, what } = step;
@@ -232,7 +240,7 @@ const shardEntries: fc.Arbitrary<Entries> = (() => {
       const lane = what.name === 'lane.void' && before > 0 ? Math.max(1, before - back) : before + 1;
       last.set(of, Math.max(before, lane));
       const options = { confirmed: Math.max(0, lane - 1 - 4 * back), fence: step.fence };
-      const envelope = envelopeOf('s0', of, lane, what.name, what.value as never, options);
+      const envelope = commandEnvelope('s0', of, lane, what.name, what.value as never, options);
       return [before === 0 ? encodeFirstCommandEntry(1000, envelope) : encodeCommandEntry(envelope), ms];
     });
   });
@@ -240,21 +248,21 @@ const shardEntries: fc.Arbitrary<Entries> = (() => {
 
 describe('state machine restored from a checkpoint', () => {
   it('behaves like the original for sessions, locks, semaphores, fences and lock events', () => {
-    goesOn('c', lockSteps.map(lockEntries), 60);
+    expectRestorable('c', lockSteps.map(lockEntries), 60);
   });
 
   it('behaves like the original for members and shard placements', () => {
     const entries = mapSteps.map((list) => mapEntries(list).map((entry) => [entry, 0] as const));
-    goesOn('c', entries, 50);
+    expectRestorable('c', entries, 50);
   });
 
   it('behaves like the original for queues, waiters, cached responses, fences and session sweeps', () => {
-    goesOn('s0', shardEntries, 60);
+    expectRestorable('s0', shardEntries, 60);
   });
 
   for (const group of ['c', 's0'] as const)
     it(`behaves like the original for arbitrary entries in group ${group}`, () => {
       const entries = fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 3)), { maxLength: 120, size: 'max' });
-      goesOn(group, entries, 30);
+      expectRestorable(group, entries, 30);
     });
 });

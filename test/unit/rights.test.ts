@@ -15,15 +15,18 @@ import { packPermissions } from '../../protocol/services/users.js';
 const SECRET = hashSecret('a secret');
 
 /** What somebody with these rights is answered; undefined when he may. */
-function answer(may: string, message: Message): string | undefined {
+function errorCodeFor(permissions: string, message: Message): string | undefined {
   const { machine, sessions, users } = createCoordinationMachine();
-  const rights = may === 'join' ? [{ level: 'join', kind: '', names: '' } as const] : parsePermissions(may.split(' '));
+  const rights =
+    permissions === 'join'
+      ? [{ level: 'join', kind: '', names: '' } as const]
+      : parsePermissions(permissions.split(' '));
   if (typeof rights === 'string') throw new Error(rights);
   let index = 0;
   const run = <N extends OperationName>(name: N, argument: ArgumentOf<N>, principal: string) => {
     const session = name === 'session.open' ? 0 : 1;
-    const place = { group: 'c', session, lane: session, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal };
-    const envelope = encodeEnvelope({ ...place, operation: OPERATIONS[name].number, body: encode(argument) });
+    const header = { group: 'c', session, lane: session, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal };
+    const envelope = encodeEnvelope({ ...header, operation: OPERATIONS[name].number, body: encode(argument) });
     machine.applyEntry(encodeCommandEntry(envelope), { index: ++index, term: 1, time: 0, version: 4 });
   };
   run('session.open', ['operator', 10_000], '');
@@ -38,16 +41,16 @@ function answer(may: string, message: Message): string | undefined {
 function command<N extends OperationName>(
   name: N,
   argument: ArgumentOf<N>,
-  { about = '', fence = '', principal = 'ann' } = {},
+  { about: target = '', fence = '', principal = 'ann' } = {},
 ): Message {
-  const place = { group: 'c', session: 2, lane: 1, confirmed: 0, deadline_ms: 1000, name: about, fence, principal };
-  const envelope = encodeEnvelope({ ...place, operation: OPERATIONS[name].number, body: encode(argument) });
+  const header = { group: 'c', session: 2, lane: 1, confirmed: 0, deadline_ms: 1000, name: target, fence, principal };
+  const envelope = encodeEnvelope({ ...header, operation: OPERATIONS[name].number, body: encode(argument) });
   return { kind: 'command', correlation: 1, envelope };
 }
 
-function read<N extends OperationName>(name: N, argument: ArgumentOf<N>, about = ''): Message {
-  const place = { correlation: 1, deadline_ms: 1000, group: 'c', name: about, fence: '' };
-  return { kind: 'read', ...place, operation: OPERATIONS[name].number, body: encode(argument) };
+function read<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): Message {
+  const header = { correlation: 1, deadline_ms: 1000, group: 'c', name: target, fence: '' };
+  return { kind: 'read', ...header, operation: OPERATIONS[name].number, body: encode(argument) };
 }
 
 const admin = (word: string, argument: unknown = {}): Message => ({
@@ -59,10 +62,10 @@ const admin = (word: string, argument: unknown = {}): Message => ({
 });
 
 const HASH = Buffer.alloc(32);
-const job = command('queue.enqueue', [Buffer.from('1')], { about: 'jobs-1' });
+const enqueueCommand = command('queue.enqueue', [Buffer.from('1')], { about: 'jobs-1' });
 
 /** By what is asked, who may: in the order of USERS. */
-const USERS = [
+const PERMISSION_SETS = [
   'write queue=jobs*',
   'read queue=jobs*',
   'write key=img:* lock=a? file=img/* sem=pool',
@@ -71,8 +74,8 @@ const USERS = [
   'operate',
   'join',
 ];
-const TABLE: [what: string, message: Message, may: string][] = [
-  ['enqueuing to queue jobs-1', job, 'x . . . x x .'],
+const REQUEST_MATRIX: [label: string, message: Message, row: string][] = [
+  ['enqueuing to queue jobs-1', enqueueCommand, 'x . . . x x .'],
   ['enqueuing to the default queue', command('queue.enqueue', [Buffer.from('1')]), '. . . . x x .'],
   [
     'an ack that produces to another queue',
@@ -155,24 +158,24 @@ const TABLE: [what: string, message: Message, may: string][] = [
 ];
 
 describe('permissions', () => {
-  for (const [what, message, may] of TABLE)
-    describe(`for ${what}`, () => {
-      const cells = may.split(' ');
-      for (const [i, user] of USERS.entries())
+  for (const [label, message, row] of REQUEST_MATRIX)
+    describe(`for ${label}`, () => {
+      const cells = row.split(' ');
+      for (const [i, user] of PERMISSION_SETS.entries())
         it(`${cells[i] === 'x' ? 'allows' : 'forbids'} it with the permission \`${user}\``, () => {
-          expect(answer(user, message)).to.equal(cells[i] === 'x' ? undefined : 'FORBIDDEN');
+          expect(errorCodeFor(user, message)).to.equal(cells[i] === 'x' ? undefined : 'FORBIDDEN');
         });
     });
 
   it('requires a permission for every command except those on the caller’s own session', () => {
-    const free = Object.entries(OPERATIONS).filter(([, { needs, form }]) => {
+    const unrestricted = Object.entries(OPERATIONS).filter(([, { needs, form }]) => {
       try {
         return form === 'command' && needs(encode(['x', 1]), 'x') === NO_PERMISSION;
       } catch {
         return false;
       }
     });
-    expect(free.map(([name]) => name)).to.deep.equal([
+    expect(unrestricted.map(([name]) => name)).to.deep.equal([
       'session.open',
       'lane.void',
       'lane.confirm',
@@ -183,31 +186,33 @@ describe('permissions', () => {
 
   it('forbids a command that names another user as its principal', () => {
     const forged = command('queue.enqueue', [Buffer.from('1')], { about: 'jobs', principal: 'ben' });
-    expect(answer('write all', forged)).to.equal('FORBIDDEN');
+    expect(errorCodeFor('write all', forged)).to.equal('FORBIDDEN');
   });
 
   it('parses and formats permissions in the same syntax, and rejects malformed ones', () => {
     for (const text of ['write queue=jobs* key=img:* read key=conf:*', 'read all', 'operate', 'write file=a=b'])
       expect(formatPermissions(parsePermissions(text.split(' ')) as never)).to.equal(text);
-    for (const wrong of ['queue=jobs', 'write', 'write jobs', 'read write all', 'write queue=', 'write user=x'])
-      expect(parsePermissions(wrong.split(' ')), wrong).to.be.a('string');
+    for (const malformed of ['queue=jobs', 'write', 'write jobs', 'read write all', 'write queue=', 'write user=x'])
+      expect(parsePermissions(malformed.split(' ')), malformed).to.be.a('string');
   });
 });
 
 describe('the backup permission', () => {
-  const isAllowed = (message: Message) => answer('backup', message) === undefined;
+  const isAllowed = (message: Message) => errorCodeFor('backup', message) === undefined;
 
   it('allows every request that a backup makes', () => {
     const requests = [
       admin('cache', { flush: true }),
-      ...[{ probe: 's0' }, { group: 's0' }, { reading: 1 }, { chunk: HASH }].map((one) => admin('backup', one)),
+      ...[{ probe: 's0' }, { group: 's0' }, { reading: 1 }, { chunk: HASH }].map((argument) =>
+        admin('backup', argument),
+      ),
       command('backup.done', [0]),
     ];
     expect(requests.filter((request) => !isAllowed(request))).to.deep.equal([]);
   });
 
   it('allows only a cache flush and its own keepalive among the other requests', () => {
-    const allowed = TABLE.filter(([, message]) => isAllowed(message)).map(([what]) => what);
+    const allowed = REQUEST_MATRIX.filter(([, message]) => isAllowed(message)).map(([label]) => label);
     expect(allowed).to.deep.equal(["flushing a node's cache", "a keepalive for the user's own session"]);
     expect(isAllowed(admin('cache', { flush: true, capacity: 1 }))).to.equal(false);
     expect(isAllowed(admin('certificate'))).to.equal(false);

@@ -2,21 +2,21 @@
 import { expect } from 'chai';
 import { buildRingReport } from '../../node/observe/ring.js';
 import { shardGroupName, shardOf } from '../../protocol/shards.js';
-import { MapGroup } from './map-words.js';
+import { ClusterMapFixture } from './map-words.js';
 
 describe('response to the `ring` admin request', () => {
   it('fails with NOT_FOUNDED before the cluster is bootstrapped', () => {
-    expect(() => buildRingReport(new MapGroup().map, ''))
+    expect(() => buildRingReport(new ClusterMapFixture().map, ''))
       .to.throw()
       .with.property('code', 'NOT_FOUNDED');
   });
 
   it("lists each member's share of the shards, including members that have just joined or are leaving", () => {
-    const c = new MapGroup().found(4);
-    c.join('n4');
-    c.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
-    c.leave('n3');
-    expect(buildRingReport(c.map, '')).to.deep.equal({
+    const coordination = new ClusterMapFixture().bootstrap(4);
+    coordination.join('n4');
+    coordination.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
+    coordination.leave('n3');
+    expect(buildRingReport(coordination.map, '')).to.deep.equal({
       nodes: [
         { id: 'n1', share: 0.333, replicas: 4 },
         { id: 'n2', share: 0.333, replicas: 4 },
@@ -27,15 +27,20 @@ describe('response to the `ring` admin request', () => {
   });
 
   it("names a queue's shard and replicas, and explains the placement", () => {
-    const c = new MapGroup().found(4);
+    const coordination = new ClusterMapFixture().bootstrap(4);
     const group = shardGroupName(shardOf('jobs', 4));
-    const told = buildRingReport(c.map, 'jobs{7}');
-    expect(told).to.deep.include({ name: 'jobs{7}', group: shardGroupName(shardOf('7', 4)), leader: null, epoch: 1 });
-    expect(told)
+    const response = buildRingReport(coordination.map, 'jobs{7}');
+    expect(response).to.deep.include({
+      name: 'jobs{7}',
+      group: shardGroupName(shardOf('7', 4)),
+      leader: null,
+      epoch: 1,
+    });
+    expect(response)
       .to.have.property('why')
       .that.matches(/^the hash of 7 selects shard s\d, which the hash ring places on n\d n\d n\d$/);
-    c.place([group, 1, ['n1'], 'n1']);
-    const moved = buildRingReport(c.map, 'jobs');
+    coordination.place([group, 1, ['n1'], 'n1']);
+    const moved = buildRingReport(coordination.map, 'jobs');
     expect(moved).to.deep.include({ name: 'jobs', group, replicas: ['n1'], leader: 'n1', epoch: 2 });
     expect(moved)
       .to.have.property('why')

@@ -7,7 +7,7 @@ import { RequestTable } from '../../protocol/client/links/requests.js';
 describe('pending requests by correlation ID', () => {
   it('returns a request only once for its assigned ID', () => {
     const requests = new RequestTable<string>();
-    const ids = ['a', 'b', 'c'].map((one) => requests.add(one));
+    const ids = ['a', 'b', 'c'].map((request) => requests.add(request));
     expect(new Set(ids).size).to.equal(3);
     expect(requests.take(ids[1] ?? 0)).to.equal('b');
     expect(requests.take(ids[1] ?? 0)).to.equal(undefined);
@@ -19,10 +19,10 @@ describe('pending requests by correlation ID', () => {
   it('behaves like a Map under random additions and removals', () => {
     const steps = fc.array(fc.oneof(fc.constant('add' as const), fc.nat()), { maxLength: 600 });
     fc.assert(
-      fc.property(steps, (todo) => {
+      fc.property(steps, (operations) => {
         const requests = new RequestTable<number>();
         const model = new Map<number, number>();
-        todo.forEach((step, i) => {
+        operations.forEach((step, i) => {
           if (step === 'add') {
             const id = requests.add(i);
             expect(id).to.be.within(1, 2 ** 30 - 1);
@@ -63,11 +63,11 @@ describe('pending requests by correlation ID', () => {
 
   it('does not match a stale ID to a newer request', () => {
     const requests = new RequestTable<string>();
-    const gone = requests.add('gone');
-    requests.take(gone);
+    const staleId = requests.add('gone');
+    requests.take(staleId);
     for (let i = 0; i < 1000; i++) {
       const id = requests.add('new');
-      expect(requests.take(gone)).to.equal(undefined);
+      expect(requests.take(staleId)).to.equal(undefined);
       requests.take(id);
     }
   });
@@ -77,12 +77,12 @@ describe('queue of values ordered by log index', () => {
   it('behaves like a Map under random additions and removals', () => {
     const steps = fc.array(fc.record({ add: fc.nat(3), take: fc.nat(3) }), { maxLength: 300 });
     fc.assert(
-      fc.property(steps, (todo) => {
+      fc.property(steps, (operations) => {
         const values = new IndexQueue<number>();
         let model: [number, number][] = [];
         let added = 0;
         let taken = 0;
-        for (const { add, take } of todo) {
+        for (const { add, take } of operations) {
           for (let i = 0; i < add; i++) {
             // Not every index has somebody who waits.
             added += 1 + (added % 2);
@@ -105,12 +105,12 @@ describe('queue of values ordered by log index', () => {
     const values = new IndexQueue<number>();
     let added = 0;
     let taken = 0;
-    for (const more of [50, 60, 300, 1000]) {
-      for (let i = 0; i < more; i++) values.add(++added, added);
-      for (let i = 0; i < more / 2; i++) expect(values.take(++taken)).to.equal(taken);
+    for (const count of [50, 60, 300, 1000]) {
+      for (let i = 0; i < count; i++) values.add(++added, added);
+      for (let i = 0; i < count / 2; i++) expect(values.take(++taken)).to.equal(taken);
     }
-    const left = Array.from({ length: added - taken }, (_, i) => taken + 1 + i);
-    expect(values.clear()).to.deep.equal(left);
+    const remaining = Array.from({ length: added - taken }, (_, i) => taken + 1 + i);
+    expect(values.clear()).to.deep.equal(remaining);
   });
 
   it('accepts a lower index after it is cleared', () => {

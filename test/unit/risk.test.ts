@@ -5,15 +5,15 @@ import { describeGroups, describeRisk } from '../../tui/session/risk.js';
 const shards = (...numbers: number[]) => numbers.map((number) => `s${number}`);
 
 /** Groups that stop with each of these nodes. */
-function fragile(critical: readonly string[], ...ids: string[]): { id: string; critical: readonly string[] }[] {
+function groupsAtRisk(critical: readonly string[], ...ids: string[]): { id: string; critical: readonly string[] }[] {
   return ids.map((id) => ({ id, critical }));
 }
 
 describe('summary of the risk from one more node failure', () => {
   it('omits node names if every remaining node is critical', () => {
-    const both = fragile(['n1', 'n2'], 'c', 's0');
+    const both = groupsAtRisk(['n1', 'n2'], 'c', 's0');
     expect(describeRisk(both, ['n1', 'n2'], 2)).to.equal('one more failure stops locks (c), queues (s0)');
-    const all = fragile(['n1', 'n2'], 'c', ...shards(...Array(32).keys()));
+    const all = groupsAtRisk(['n1', 'n2'], 'c', ...shards(...Array(32).keys()));
     expect(describeRisk(all, ['n1', 'n2'], 33)).to.equal('one more failure stops all 33 groups');
     expect(describeRisk(all.slice(1), ['n1', 'n2'], 33)).to.equal(
       'one more failure stops 32 groups (s0 s1 and 30 more)',
@@ -21,20 +21,20 @@ describe('summary of the risk from one more node failure', () => {
   });
 
   it('names the critical nodes and the Raft groups that depend on them if the nodes differ in risk', () => {
-    const together = fragile(['n1', 'n2'], 'c', 's0');
-    expect(describeRisk(together, ['n1', 'n2', 'n3'], 2)).to.equal('losing any of n1 n2 stops locks (c), queues (s0)');
-    expect(describeRisk(together, ['n1', 'n2', 'n3'], 2, true)).to.equal('losing any of n1 n2 stops groups c s0');
-    const apart = [...fragile(['n1'], 'c', 's1'), ...fragile(['n2'], 's0')];
-    expect(describeRisk(apart, ['n1', 'n2'], 3)).to.equal(
+    const sameNodes = groupsAtRisk(['n1', 'n2'], 'c', 's0');
+    expect(describeRisk(sameNodes, ['n1', 'n2', 'n3'], 2)).to.equal('losing any of n1 n2 stops locks (c), queues (s0)');
+    expect(describeRisk(sameNodes, ['n1', 'n2', 'n3'], 2, true)).to.equal('losing any of n1 n2 stops groups c s0');
+    const differentNodes = [...groupsAtRisk(['n1'], 'c', 's1'), ...groupsAtRisk(['n2'], 's0')];
+    expect(describeRisk(differentNodes, ['n1', 'n2'], 3)).to.equal(
       'losing n1 stops locks (c), queues (s1); losing n2 stops queues (s0)',
     );
   });
 
   it('counts the Raft groups at risk per node, worst first, and omits group names in the short form', () => {
     const many = [
-      ...fragile(['n2', 'n10'], ...shards(0, 1, 2)),
-      ...fragile(['n2', 'n4'], ...shards(3, 4)),
-      ...fragile(['n10', 'n4'], 's5'),
+      ...groupsAtRisk(['n2', 'n10'], ...shards(0, 1, 2)),
+      ...groupsAtRisk(['n2', 'n4'], ...shards(3, 4)),
+      ...groupsAtRisk(['n10', 'n4'], 's5'),
     ];
     expect(describeRisk(many, ['n2', 'n4', 'n10'], 33)).to.equal(
       'losing n2 stops 5 groups (s0 s1 and 3 more), n10 stops 4, n4 stops 3',
@@ -46,7 +46,7 @@ describe('summary of the risk from one more node failure', () => {
 
   it('lists at most four nodes and summarizes the rest', () => {
     const many = Array.from({ length: 9 }, (_, nth) =>
-      fragile([`n${nth + 1}`], ...shards(...Array(9 - nth).keys())),
+      groupsAtRisk([`n${nth + 1}`], ...shards(...Array(9 - nth).keys())),
     ).flat();
     expect(describeRisk(many, ['n1'], 33, true)).to.equal(
       'losing n1 stops 9 groups, n2 stops 8, n3 stops 7, n4 stops 6, others stop up to 5',

@@ -7,20 +7,20 @@ import { hasFreeSpace } from '../../node/storage/lmdb.js';
 
 describe('free space check of a directory', () => {
   const { writeFileSync } = fs;
-  let folder: string;
+  let directory: string;
 
   beforeEach(() => {
-    folder = fs.mkdtempSync(join(tmpdir(), 'room-'));
+    directory = fs.mkdtempSync(join(tmpdir(), 'room-'));
   });
 
   afterEach(() => {
     Object.assign(fs, { writeFileSync });
-    fs.rmSync(folder, { recursive: true });
+    fs.rmSync(directory, { recursive: true });
   });
 
   it('returns true if a file can be written, and removes its probe file', () => {
-    expect(hasFreeSpace(folder)).to.equal(true);
-    expect(fs.readdirSync(folder)).to.deep.equal([]);
+    expect(hasFreeSpace(directory)).to.equal(true);
+    expect(fs.readdirSync(directory)).to.deep.equal([]);
   });
 
   it("returns false if the user's quota is exceeded, even if the disk has free space", () => {
@@ -30,7 +30,7 @@ describe('free space check of a directory', () => {
         throw Object.assign(new Error('quota exceeded'), { code: 'EDQUOT' });
       },
     });
-    expect(hasFreeSpace(folder)).to.equal(false);
-    expect(fs.readdirSync(folder)).to.deep.equal([]);
+    expect(hasFreeSpace(directory)).to.equal(false);
+    expect(fs.readdirSync(directory)).to.deep.equal([]);
   });
 });

@@ -11,16 +11,16 @@ import { fitRow, rowWidth, span } from '../../tui/view/row.js';
 const ESC = '\u001b';
 
 /** What `run` comes to, and how many letters it has had cut into graphemes on the way, which is slow. */
-function lettersCounted<T>(run: () => T): { readonly letters: number; readonly result: T } {
+function countSegmentedChars<T>(run: () => T): { readonly chars: number; readonly result: T } {
   const { prototype } = Intl.Segmenter;
   const { segment } = prototype;
-  let letters = 0;
+  let chars = 0;
   prototype.segment = function (text) {
-    letters += text.length;
+    chars += text.length;
     return segment.call(this, text);
   };
   try {
-    return { result: run(), letters };
+    return { result: run(), chars };
   } finally {
     prototype.segment = segment;
   }
@@ -55,7 +55,7 @@ describe('terminal text sanitizer', () => {
   for (const [name, text, safe] of cases) it(name, () => expect(sanitize(text)).to.equal(safe));
 
   it('is idempotent and leaves no control characters for arbitrary input', () => {
-    const nasty = fc.constantFrom(
+    const specialChars = fc.constantFrom(
       ESC,
       '[',
       ']',
@@ -73,7 +73,7 @@ describe('terminal text sanitizer', () => {
       fc.property(
         fc.oneof(
           fc.string({ unit: 'binary' }),
-          fc.array(nasty).map((parts) => parts.join('')),
+          fc.array(specialChars).map((parts) => parts.join('')),
         ),
         (text) => {
           const safe = sanitize(text);
@@ -134,8 +134,8 @@ describe('text width in terminal cells', () => {
       () => prompt(4000).row,
     ];
     for (const row of rows) {
-      const { letters, result } = lettersCounted(row);
-      expect(letters).to.be.below(5000);
+      const { chars, result } = countSegmentedChars(row);
+      expect(chars).to.be.below(5000);
       expect(rowWidth(result)).to.be.within(36, 40);
     }
   });

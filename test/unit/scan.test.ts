@@ -9,7 +9,7 @@ import { LIMITS } from '../../protocol/limits.js';
 const bytes = (...items: (number | number[])[]): Buffer => Buffer.from(items.flat());
 const text = (value: string): number[] => [0xa0 + value.length, ...Buffer.from(value)];
 
-function refused(input: Buffer): string {
+function validationResult(input: Buffer): string {
   try {
     decode(input);
   } catch (error) {
@@ -21,69 +21,69 @@ function refused(input: Buffer): string {
 }
 
 /** Nested arrays, each of which claims as many items as there are bytes left: each would be allocated. */
-function bomb(length: number): Buffer {
+function allocationBomb(length: number): Buffer {
   const input = Buffer.alloc(length, 0xc0);
-  for (let at = 0; at + 5 <= length; at += 5) {
-    input[at] = 0xdd;
-    input.writeUInt32BE(length - at - 5, at + 1);
+  for (let offset = 0; offset + 5 <= length; offset += 5) {
+    input[offset] = 0xdd;
+    input.writeUInt32BE(length - offset - 5, offset + 1);
   }
   return input;
 }
 
 describe('the limits of decode', () => {
   it('rejects nested array headers that would take gigabytes to decode', () => {
-    expect(refused(bomb(256 << 10))).to.match(/nested deeper/);
-    expect(() => decode(bomb(256 << 10))).to.throw(ConcordError);
+    expect(validationResult(allocationBomb(256 << 10))).to.match(/nested deeper/);
+    expect(() => decode(allocationBomb(256 << 10))).to.throw(ConcordError);
   });
 
   it('rejects array lengths that fit the frame individually but not in total', () => {
     const wide = Buffer.alloc(200_000, 0xdc);
-    for (let at = 0; at + 3 <= wide.length; at += 3) wide.writeUInt16BE(0xffff, at + 1);
-    expect(refused(wide)).to.not.equal('accepted');
+    for (let offset = 0; offset + 3 <= wide.length; offset += 3) wide.writeUInt16BE(0xffff, offset + 1);
+    expect(validationResult(wide)).to.not.equal('accepted');
   });
 
   it('rejects counts and lengths that exceed the input', () => {
     for (const lead of [0xdd, 0xdf, 0xdb, 0xc6])
-      expect(refused(bytes(lead, 0xff, 0xff, 0xff, 0xff, 1)), lead.toString(16)).to.match(/exceeds the input/);
-    expect(refused(bytes(0x92, 1))).to.match(/exceeds the input/);
-    expect(refused(bytes(0x81, text('k')))).to.match(/truncated/);
+      expect(validationResult(bytes(lead, 0xff, 0xff, 0xff, 0xff, 1)), lead.toString(16)).to.match(/exceeds the input/);
+    expect(validationResult(bytes(0x92, 1))).to.match(/exceeds the input/);
+    expect(validationResult(bytes(0x81, text('k')))).to.match(/truncated/);
   });
 
   it('rejects every truncation of a valid value', () => {
     const good = Buffer.from(msgpack.encode([1, 'text', Buffer.alloc(300), { key: [1.5, -3, null, true] }]));
-    expect(refused(good)).to.equal('accepted');
+    expect(validationResult(good)).to.equal('accepted');
     for (let length = 0; length < good.length; length++)
-      expect(refused(good.subarray(0, length)), `${length} bytes`).to.not.equal('accepted');
+      expect(validationResult(good.subarray(0, length)), `${length} bytes`).to.not.equal('accepted');
   });
 
   it('rejects trailing bytes after the value', () => {
-    expect(refused(bytes(1, 2))).to.match(/after the value/);
+    expect(validationResult(bytes(1, 2))).to.match(/after the value/);
   });
 
   it('rejects extension types and the unused lead byte', () => {
     for (const lead of [0xc1, 0xc7, 0xc8, 0xc9, 0xd4, 0xd5, 0xd6, 0xd7, 0xd8])
-      expect(refused(Buffer.concat([bytes(lead), Buffer.alloc(32)])), lead.toString(16)).to.match(/type 0x/);
+      expect(validationResult(Buffer.concat([bytes(lead), Buffer.alloc(32)])), lead.toString(16)).to.match(/type 0x/);
   });
 
   it('rejects non-string map keys, and the key __proto__ in every string encoding', () => {
-    expect(refused(bytes(0x81, 1, 1))).to.match(/not a string/);
-    expect(refused(bytes(0x81, 0xc4, 1, 1, 1))).to.match(/not a string/);
+    expect(validationResult(bytes(0x81, 1, 1))).to.match(/not a string/);
+    expect(validationResult(bytes(0x81, 0xc4, 1, 1, 1))).to.match(/not a string/);
     const name = [...Buffer.from('__proto__')];
-    for (const form of [[0xa9], [0xd9, 9], [0xda, 0, 9], [0xdb, 0, 0, 0, 9]])
-      expect(refused(bytes(0x81, form, name, 1))).to.match(/__proto__/);
-    expect(refused(bytes(0x81, text('__proto_'), 1))).to.equal('accepted');
-    expect(refused(bytes(0x91, 0xa9, name))).to.equal('accepted');
+    for (const header of [[0xa9], [0xd9, 9], [0xda, 0, 9], [0xdb, 0, 0, 0, 9]])
+      expect(validationResult(bytes(0x81, header, name, 1))).to.match(/__proto__/);
+    expect(validationResult(bytes(0x81, text('__proto_'), 1))).to.equal('accepted');
+    expect(validationResult(bytes(0x91, 0xa9, name))).to.equal('accepted');
   });
 
   it('rejects a map as a map key but accepts it as a value', () => {
-    expect(refused(bytes(0x81, 0x80, 1))).to.match(/not a string/);
-    expect(refused(bytes(0x82, text('a'), 0x81, text('b'), 1, text('c'), 0x90))).to.equal('accepted');
+    expect(validationResult(bytes(0x81, 0x80, 1))).to.match(/not a string/);
+    expect(validationResult(bytes(0x82, text('a'), 0x81, text('b'), 1, text('c'), 0x90))).to.equal('accepted');
   });
 
   it('accepts nesting up to the depth limit and rejects one more level', () => {
     const nested = (depth: number) => Buffer.concat([Buffer.alloc(depth, 0x91), bytes(1)]);
-    expect(refused(nested(LIMITS.depth_max))).to.equal('accepted');
-    expect(refused(nested(LIMITS.depth_max + 1))).to.match(/nested deeper/);
+    expect(validationResult(nested(LIMITS.depth_max))).to.equal('accepted');
+    expect(validationResult(nested(LIMITS.depth_max + 1))).to.match(/nested deeper/);
   });
 
   it('accepts items up to the limit and rejects one more', () => {
@@ -93,8 +93,8 @@ describe('the limits of decode', () => {
       input.writeUInt32BE(items, 1);
       return input;
     };
-    expect(refused(list(LIMITS.items_max - 1))).to.equal('accepted');
-    expect(refused(list(LIMITS.items_max))).to.match(/items/);
+    expect(validationResult(list(LIMITS.items_max - 1))).to.equal('accepted');
+    expect(validationResult(list(LIMITS.items_max))).to.match(/items/);
   });
 
   it('rejects 64-bit integers that would be rounded', () => {
@@ -104,19 +104,19 @@ describe('the limits of decode', () => {
       input.writeBigUInt64BE(BigInt.asUintN(64, value), 1);
       return input;
     };
-    const last = BigInt(Number.MAX_SAFE_INTEGER);
-    for (const good of [0n, last]) expect(decode(integer(0xcf, good))).to.equal(Number(good));
-    for (const good of [0n, last, -1n, -last]) expect(decode(integer(0xd3, good))).to.equal(Number(good));
-    expect(refused(integer(0xcf, last + 1n))).to.match(/2\^53/);
-    for (const bad of [last + 1n, -last - 1n, -last - 2n, -(2n ** 63n)])
-      expect(refused(integer(0xd3, bad)), String(bad)).to.match(/2\^53/);
+    const maxSafe = BigInt(Number.MAX_SAFE_INTEGER);
+    for (const good of [0n, maxSafe]) expect(decode(integer(0xcf, good))).to.equal(Number(good));
+    for (const good of [0n, maxSafe, -1n, -maxSafe]) expect(decode(integer(0xd3, good))).to.equal(Number(good));
+    expect(validationResult(integer(0xcf, maxSafe + 1n))).to.match(/2\^53/);
+    for (const bad of [maxSafe + 1n, -maxSafe - 1n, -maxSafe - 2n, -(2n ** 63n)])
+      expect(validationResult(integer(0xd3, bad)), String(bad)).to.match(/2\^53/);
   });
 
   it('accepts random bytes only if they decode', () => {
     const random = fc.uint8Array({ maxLength: 60 }).map((input) => Buffer.from(input));
     fc.assert(
       fc.property(random, (input) => {
-        if (refused(input) === 'accepted') expect(decode(input)).to.deep.equal(msgpack.decode(input));
+        if (validationResult(input) === 'accepted') expect(decode(input)).to.deep.equal(msgpack.decode(input));
       }),
       { numRuns: 3000 },
     );
@@ -127,7 +127,7 @@ describe('the limits of decode', () => {
     fc.assert(
       fc.property(plain, (value) => {
         fc.pre(!JSON.stringify(value).includes('"__proto__"'));
-        expect(refused(Buffer.from(msgpack.encode(value)))).to.equal('accepted');
+        expect(validationResult(Buffer.from(msgpack.encode(value)))).to.equal('accepted');
       }),
     );
   });

@@ -7,7 +7,7 @@ import { QueueService } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
 import { TimeZone, UnknownTimeZoneError } from '../../protocol/cron/time-zone.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
-import { P, shard } from './work-shard.js';
+import { createQueueShard, PRODUCER } from './work-shard.js';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -16,8 +16,8 @@ const MIDNIGHT = Date.parse('2027-01-05T00:00:00Z');
 const NIGHTLY = '0 3 * * *';
 
 /** A shard and its leader, whose clocks show `start` ms after MIDNIGHT. */
-function led(start: number, version = 4) {
-  const { replica, ask } = shard({}, true);
+function createLedShard(start: number, version = 4) {
+  const { replica, ask } = createQueueShard({}, true);
   const { machine } = replica;
   const proposals: Buffer[] = [];
   const problems: string[] = [];
@@ -39,24 +39,29 @@ function led(start: number, version = 4) {
     machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
   /** Runs the leader until nothing is due or unplanned. */
   const settle = () => {
-    for (let turn = 0; turn < 30; turn++) {
-      planner.onIterationEnd(replica.time + turn);
+    for (let iteration = 0; iteration < 30; iteration++) {
+      planner.onIterationEnd(replica.time + iteration);
       for (const entry of proposals.splice(0)) apply(entry);
       if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(encodeTimestampEntry(leader.wall, false));
     }
   };
-  const move = (counted: number, wall: number, isSet: boolean) => {
-    replica.time += counted;
+  const advanceClocks = (cluster_ms: number, wall: number, isSet: boolean) => {
+    replica.time += cluster_ms;
     leader.wall += wall;
     apply(encodeTimestampEntry(leader.wall, isSet));
     settle();
   };
-  const argumentOf = (when: string | number, timezone = '', skips = false, name = 's'): ArgumentOf<'queue.schedule'> =>
+  const argumentOf = (
+    when: string | number,
+    timezone = '',
+    skipMissed = false,
+    name = 's',
+  ): ArgumentOf<'queue.schedule'> =>
     typeof when === 'string'
-      ? [name, encode(0), 4, when, timezone, 0, skips]
-      : [name, encode(0), 4, '', '', when, skips];
-  const listed = () => (replica.look('queue.schedules', ['', 1], 'jobs') as ResultOf<'queue.schedules'>)[0];
-  move(0, 0, false);
+      ? [name, encode(0), 4, when, timezone, 0, skipMissed]
+      : [name, encode(0), 4, '', '', when, skipMissed];
+  const listed = () => (replica.query('queue.schedules', ['', 1], 'jobs') as ResultOf<'queue.schedules'>)[0];
+  advanceClocks(0, 0, false);
   return {
     replica,
     ask,
@@ -68,21 +73,21 @@ function led(start: number, version = 4) {
       const entry = decodeEntry(proposals.pop() ?? Buffer.of());
       return entry?.kind === 'wallPlan' ? entry.plans.map(([, name]) => name) : [];
     },
-    store: (...given: Parameters<typeof argumentOf>) => ask(P, 'queue.schedule', argumentOf(...given)),
-    set(...given: Parameters<typeof argumentOf>) {
-      ask(P, 'queue.schedule', argumentOf(...given));
+    store: (...args: Parameters<typeof argumentOf>) => ask(PRODUCER, 'queue.schedule', argumentOf(...args)),
+    set(...args: Parameters<typeof argumentOf>) {
+      ask(PRODUCER, 'queue.schedule', argumentOf(...args));
       settle();
     },
-    check: (...given: Parameters<typeof argumentOf>) => findCronProblem(leader as never, 'jobs', argumentOf(...given)),
-    pass: (ms: number) => move(ms, ms, false),
+    check: (...args: Parameters<typeof argumentOf>) => findCronProblem(leader as never, 'jobs', argumentOf(...args)),
+    pass: (ms: number) => advanceClocks(ms, ms, false),
     /** Sets the clocks forward, or back if `ms` is negative. */
-    jump: (ms: number) => move(0, ms, true),
+    jump: (ms: number) => advanceClocks(0, ms, true),
     elect(newVersion = version) {
       version = newVersion;
       leader.raft.term++;
-      move(0, 0, false);
+      advanceClocks(0, 0, false);
     },
-    jobs: () => replica.look('queue.size', [], 'jobs'),
+    jobs: () => replica.query('queue.size', [], 'jobs'),
     next: () => listed()?.[7],
     problem: () => listed()?.[8],
   };
@@ -91,7 +96,7 @@ function led(start: number, version = 4) {
 describe('late runs of a schedule', () => {
   for (const when of ['* * * * * *', 1000]) {
     it(`are all produced after a delay of up to 5 s (${when})`, () => {
-      const { set, pass, jobs, next } = led(0);
+      const { set, pass, jobs, next } = createLedShard(0);
       set(when);
       pass(4200);
       expect([jobs(), next()]).to.deep.equal([4, 800]);
@@ -102,7 +107,7 @@ describe('late runs of a schedule', () => {
         [4, 30_200],
         [3, 4200],
       ] as const) {
-        const { set, pass, jobs, next } = led(0, version);
+        const { set, pass, jobs, next } = createLedShard(0, version);
         set(when);
         pass(delay);
         expect([jobs(), next()]).to.deep.equal([1, 800]);
@@ -111,14 +116,14 @@ describe('late runs of a schedule', () => {
   }
 
   it('are coalesced into one run if the interval is shorter than a second', () => {
-    const { set, pass, jobs } = led(0);
+    const { set, pass, jobs } = createLedShard(0);
     set(10);
     pass(1000);
     expect(jobs()).to.equal(1);
   });
 
   it('are not lost if the cluster stops between a run and the planning of the next run', () => {
-    const { set, apply, pass, jobs } = led(2 * HOUR);
+    const { set, apply, pass, jobs } = createLedShard(2 * HOUR);
     set(NIGHTLY);
     apply(encodeTimestampEntry(MIDNIGHT + 3 * HOUR, false));
     pass(DAY + 2 * HOUR);
@@ -128,7 +133,7 @@ describe('late runs of a schedule', () => {
 
 describe('a schedule that runs every second', () => {
   it('is planned before other schedules that have no next run time yet', () => {
-    const { set, store, apply, planOnce } = led(0);
+    const { set, store, apply, planOnce } = createLedShard(0);
     set('* * * * * *', '', false, 'pulse');
     for (const name of ['a', 'z']) store(NIGHTLY, '', false, name);
     apply(encodeTimestampEntry(MIDNIGHT + 1000, false));
@@ -138,7 +143,7 @@ describe('a schedule that runs every second', () => {
 
 describe('a cron schedule when the wall clock jumps', () => {
   it('runs at its time of day after a jump forward, while an interval schedule is unaffected', () => {
-    const { set, jump, pass, jobs } = led(-4 * HOUR);
+    const { set, jump, pass, jobs } = createLedShard(-4 * HOUR);
     set(NIGHTLY);
     set(HOUR, '', false, 'interval');
     jump(7 * HOUR - 1000);
@@ -148,13 +153,13 @@ describe('a cron schedule when the wall clock jumps', () => {
   });
 
   it('runs once for all times that a jump passes, or in skip mode not at all if over a minute late', () => {
-    for (const [skips, late, expected] of [
+    for (const [skipMissed, late, expected] of [
       [false, 10 * DAY, 1],
       [true, MINUTE + 1, 0],
       [true, MINUTE, 1],
     ] as const) {
-      const { set, jump, jobs, next } = led(0);
-      set(NIGHTLY, '', skips);
+      const { set, jump, jobs, next } = createLedShard(0);
+      set(NIGHTLY, '', skipMissed);
       jump(3 * HOUR + late);
       expect([jobs(), next()]).to.deep.equal([expected, DAY - (late % DAY)]);
     }
@@ -162,7 +167,7 @@ describe('a cron schedule when the wall clock jumps', () => {
 
   it('does not run early after a jump back', () => {
     for (const back of [30_000, HOUR]) {
-      const { set, jump, pass, jobs } = led(3 * HOUR - 1000);
+      const { set, jump, pass, jobs } = createLedShard(3 * HOUR - 1000);
       set(NIGHTLY);
       jump(-back);
       pass(back + 999);
@@ -173,13 +178,13 @@ describe('a cron schedule when the wall clock jumps', () => {
   });
 
   it('runs at a time that recurs after a jump back, if it has not yet run at that time', () => {
-    const { set, jump, next } = led(4 * HOUR);
+    const { set, jump, next } = createLedShard(4 * HOUR);
     set(NIGHTLY);
     jump(-2 * HOUR);
     expect(next()).to.equal(HOUR);
   });
 
-  for (const [what, cron, back, expected] of [
+  for (const [title, cron, back, expected] of [
     ['repeats no run after a jump back of up to a minute', '* * * * * *', MINUTE, MINUTE + 1000],
     ['does not repeat a nightly run after a jump back of up to 3 hours', NIGHTLY, 3 * HOUR, DAY + 3 * HOUR],
     ['does not repeat an hourly run after a jump back of minutes', '@hourly', 5 * MINUTE, HOUR + 5 * MINUTE],
@@ -187,8 +192,8 @@ describe('a cron schedule when the wall clock jumps', () => {
     ['runs again after a jump back of more than 3 hours', NIGHTLY, 7 * HOUR, 7 * HOUR],
     ['resumes after the correction of a clock that was years ahead', NIGHTLY, 1000 * DAY + HOUR, HOUR],
   ] as const)
-    it(what, () => {
-      const { set, jump, pass, elect, jobs, next } = led(3 * HOUR - 1000);
+    it(title, () => {
+      const { set, jump, pass, elect, jobs, next } = createLedShard(3 * HOUR - 1000);
       set(cron);
       pass(1000);
       jump(-back);
@@ -201,18 +206,18 @@ describe('a cron schedule when the wall clock jumps', () => {
     });
 
   it('still runs at its planned time while the wall-clock time is unknown', () => {
-    const { set, apply, replica, jobs } = led(2 * HOUR);
+    const { set, apply, replica, jobs } = createLedShard(2 * HOUR);
     set(NIGHTLY);
     apply(encodeTimestampEntry(0, false));
     expect(replica.machine.deadline()).to.equal(replica.time + HOUR);
-    replica.wait(HOUR);
+    replica.advance(HOUR);
     expect(jobs()).to.equal(1);
   });
 });
 
 describe('a cron schedule created by release 0.2.0', () => {
   it('follows the wall clock after the cluster switches to the rules of 0.3.0', () => {
-    const { set, elect, jump, jobs, next } = led(0, 3);
+    const { set, elect, jump, jobs, next } = createLedShard(0, 3);
     set(NIGHTLY);
     elect(4);
     expect(next()).to.equal(3 * HOUR);
@@ -221,7 +226,7 @@ describe('a cron schedule created by release 0.2.0', () => {
   });
 
   it('is reactivated after the upgrade if a leader that lacked its time zone had ended it', () => {
-    const { store, apply, replica, elect, next } = led(0, 3);
+    const { store, apply, replica, elect, next } = createLedShard(0, 3);
     store(NIGHTLY, 'Europe/Berlin');
     apply(encodePlanEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
     expect(next()).to.equal(null);
@@ -230,7 +235,7 @@ describe('a cron schedule created by release 0.2.0', () => {
   });
 
   it('keeps its run times if 0.2.0 misparsed its expression, reports the problem, and can be set again unchanged', () => {
-    const { set, elect, check, next, problem, problems } = led(0, 3);
+    const { set, elect, check, next, problem, problems } = createLedShard(0, 3);
     set('0 12 * * ? *');
     elect(4);
     expect(next()).to.equal(12 * MINUTE);
@@ -240,63 +245,63 @@ describe('a cron schedule created by release 0.2.0', () => {
   });
 
   it('rejects the syntax `0/15` while a 0.2.0 member could become leader', () => {
-    expect(led(0, 3).check('0/15 * * * *')).to.contain('n3');
-    expect(led(0).check('0/15 * * * *')).to.equal(undefined);
+    expect(createLedShard(0, 3).check('0/15 * * * *')).to.contain('n3');
+    expect(createLedShard(0).check('0/15 * * * *')).to.equal(undefined);
   });
 });
 
 describe('a leader that does not know the time zone of a schedule', () => {
   const { fromName } = TimeZone;
-  const forget = () => {
+  const hideTimeZones = () => {
     TimeZone.fromName = (name) => {
       if (name === '') return fromName(name);
       throw new UnknownTimeZoneError(name);
     };
   };
-  const learn = () => {
+  const restoreTimeZones = () => {
     TimeZone.fromName = fromName;
   };
-  afterEach(learn);
+  afterEach(restoreTimeZones);
 
   for (const [version, zone] of [
     [3, 'Africa/Accra'],
     [4, 'Africa/Dakar'],
   ] as const)
     it(`produces the planned run, logs the problem once, and leaves planning to a later leader (rules version ${version})`, () => {
-      const { set, elect, pass, jobs, next, problem, problems } = led(0, version);
+      const { set, elect, pass, jobs, next, problem, problems } = createLedShard(0, version);
       set(NIGHTLY, zone);
-      forget();
+      hideTimeZones();
       elect();
       pass(3 * HOUR);
       pass(DAY + HOUR);
       expect([jobs(), next(), problems.length]).to.deep.equal([1, null, 1]);
       expect(problems[0]).to.contain(`${zone} is unknown`);
       expect(problem()).to.equal(version === 4 ? problems[0] : undefined);
-      learn();
+      restoreTimeZones();
       elect();
       expect([jobs(), next(), problem()]).to.deep.equal([version === 4 ? 2 : 1, 23 * HOUR, undefined]);
     });
 });
 
 describe('queue listing', () => {
-  const names = ({ replica }: ReturnType<typeof led>) =>
-    (replica.look('queue.list', ['', '', 10]) as ResultOf<'queue.list'>).map(([name]) => name);
+  const names = ({ replica }: ReturnType<typeof createLedShard>) =>
+    (replica.query('queue.list', ['', '', 10]) as ResultOf<'queue.list'>).map(([name]) => name);
 
   it('includes an empty queue until its last schedule is removed', () => {
-    const leader = led(0);
+    const leader = createLedShard(0);
     for (const name of ['a', 'b', 'a']) leader.set(NIGHTLY, '', false, name);
-    leader.ask(P, 'queue.unschedule', ['a']);
+    leader.ask(PRODUCER, 'queue.unschedule', ['a']);
     expect(names(leader)).to.deep.equal(['jobs']);
-    leader.ask(P, 'queue.unschedule', ['b']);
+    leader.ask(PRODUCER, 'queue.unschedule', ['b']);
     expect(names(leader)).to.deep.equal([]);
     expect(leader.replica.machine.service(QueueService)?.schedules.hasPlanned).to.equal(false);
   });
 
   it('includes a queue whose only setting is `keep_ms`', () => {
-    const leader = led(0);
-    leader.ask(P, 'queue.keep', [HOUR]);
+    const leader = createLedShard(0);
+    leader.ask(PRODUCER, 'queue.keep', [HOUR]);
     expect(names(leader)).to.deep.equal(['jobs']);
-    leader.ask(P, 'queue.keep', [0]);
+    leader.ask(PRODUCER, 'queue.keep', [0]);
     expect(names(leader)).to.deep.equal([]);
   });
 });

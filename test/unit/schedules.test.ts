@@ -8,17 +8,17 @@ import { listSchedules, setSchedule } from '../../protocol/client/queues/schedul
 import type { ScheduleOptions } from '../../protocol/client/types.js';
 import { decode } from '../../protocol/codec.js';
 import type { OperationName } from '../../protocol/operations.js';
-import { Replica } from './replica.js';
-import { feedRows, rowsOf } from './strict-tables.js';
-import { P, shard } from './work-shard.js';
+import { TestReplica } from './replica.js';
+import { loadRows, rowsOf } from './strict-tables.js';
+import { createQueueShard, PRODUCER } from './work-shard.js';
 
 const HOUR = 3_600_000;
-const PLACE = { group: 's0', name: 'jobs' };
+const QUEUE_ADDRESS = { group: 's0', name: 'jobs' };
 
 describe('queue scheduling', () => {
   /** The queue `jobs`, and a leader whose clocks show `wall`. */
-  function planned(wall = Date.parse('2026-03-28T12:00:00Z')) {
-    const jobs = shard();
+  function createScheduledQueue(wall = Date.parse('2026-03-28T12:00:00Z')) {
+    const jobs = createQueueShard();
     const clock = { wall };
     const proposals: Buffer[] = [];
     const leader = {
@@ -36,9 +36,9 @@ describe('queue scheduling', () => {
     const planner = new CronPlanner(leader as never);
     const connection = {
       runAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
-        take({ value: jobs.ask(P, name, argument) }),
+        take({ value: jobs.ask(PRODUCER, name, argument) }),
       askAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
-        take({ value: jobs.replica.look(name, argument, 'jobs') }),
+        take({ value: jobs.replica.query(name, argument, 'jobs') }),
     } as never;
     const plan = () => {
       planner.onIterationEnd(clock.wall);
@@ -48,14 +48,14 @@ describe('queue scheduling', () => {
       ...jobs,
       plan,
       set: async (name: string, body: unknown, options: ScheduleOptions) => {
-        await setSchedule(connection, PLACE, name, body, options);
+        await setSchedule(connection, QUEUE_ADDRESS, name, body, options);
         plan();
       },
-      all: () => listSchedules(connection, PLACE, undefined),
+      all: () => listSchedules(connection, QUEUE_ADDRESS, undefined),
       /** Time passes, for the clocks too. */
       pass(ms: number) {
         clock.wall += ms;
-        jobs.replica.wait(ms);
+        jobs.replica.advance(ms);
         plan();
       },
       /** The cluster stands still. */
@@ -68,7 +68,7 @@ describe('queue scheduling', () => {
       bodies() {
         const bodies: unknown[] = [];
         for (;;) {
-          const message = jobs.ask(P, 'queue.dequeue', [0]) as [number, Buffer] | null;
+          const message = jobs.ask(PRODUCER, 'queue.dequeue', [0]) as [number, Buffer] | null;
           if (message === null) return bodies;
           bodies.push(decode(message[1]));
         }
@@ -77,7 +77,7 @@ describe('queue scheduling', () => {
   }
 
   it('produces once per interval, and restarts the timer only if an update changes the interval', async () => {
-    const { set, all, pass, bodies } = planned();
+    const { set, all, pass, bodies } = createScheduledQueue();
     await set('tick', 'a', { every_ms: HOUR });
     pass(HOUR / 2);
     await set('tick', 'b', { every_ms: HOUR });
@@ -92,7 +92,7 @@ describe('queue scheduling', () => {
   });
 
   it('produces on a cron schedule in its time zone, including on the day that daylight saving time starts', async () => {
-    const { set, all, pass, bodies } = planned();
+    const { set, all, pass, bodies } = createScheduledQueue();
     await set('nightly', 'clean', { cron: '0 3 * * *', timezone: 'Europe/Berlin' });
     expect((await all())[0]).to.include({ cron: '0 3 * * *', timezone: 'Europe/Berlin', next_ms: 13 * HOUR });
     pass(13 * HOUR);
@@ -103,7 +103,7 @@ describe('queue scheduling', () => {
   });
 
   it('runs missed occurrences once or skips them, depending on `missed`', async () => {
-    const { set, halt, pass, bodies } = planned();
+    const { set, halt, pass, bodies } = createScheduledQueue();
     await set('once', 'a', { cron: '0 * * * *' });
     await set('skip', 'b', { cron: '0 * * * *', missed: 'skip' });
     await set('span', 'c', { every_ms: HOUR, missed: 'skip' });
@@ -114,23 +114,23 @@ describe('queue scheduling', () => {
   });
 
   it('restores schedules after a restart, and removes a schedule by name', async () => {
-    const { set, ask, tables, replica, pass, bodies } = planned();
+    const { set, ask, tables, replica, pass, bodies } = createScheduledQueue();
     await set('a', 1, { every_ms: HOUR });
     await set('b', 2, { cron: '@hourly' });
     const copies = new Tables();
-    const copy = new Replica(createShardMachine('s0', copies));
-    feedRows(rowsOf(tables), copies);
+    const copy = new TestReplica(createShardMachine('s0', copies));
+    loadRows(rowsOf(tables), copies);
     copy.machine.onRestored(replica.time);
     expect(copy.machine.deadline()).to.equal(replica.machine.deadline());
-    expect(ask(P, 'queue.unschedule', ['a'])).to.equal(true);
-    expect(ask(P, 'queue.unschedule', ['a'])).to.equal(false);
+    expect(ask(PRODUCER, 'queue.unschedule', ['a'])).to.equal(true);
+    expect(ask(PRODUCER, 'queue.unschedule', ['a'])).to.equal(false);
     pass(HOUR);
     expect(bodies()).to.deep.equal([2]);
   });
 
   it("ignores a leader's plan for an outdated, unknown or already planned schedule", async () => {
-    const { replica, ask, all } = planned();
-    ask(P, 'queue.schedule', ['a', Buffer.of(1), 4, '@hourly', '', 0, false]);
+    const { replica, ask, all } = createScheduledQueue();
+    ask(PRODUCER, 'queue.schedule', ['a', Buffer.of(1), 4, '@hourly', '', 0, false]);
     const [{ made } = { made: 0 }] = replica.machine.unplannedSchedules();
     const plan = (...plans: PlannedRun[]) => replica.apply(encodePlanEntry(1000, plans));
     plan(['jobs', 'a', made - 1, 2000], ['jobs', 'b', made, 2000]);
@@ -142,8 +142,8 @@ describe('queue scheduling', () => {
   });
 
   it('rejects a schedule without exactly one of `cron` and `every_ms`, or with an unknown `missed`', async () => {
-    const { set } = planned();
-    for (const wrong of [{}, { cron: '@daily', every_ms: 5 }, { every_ms: 5, missed: 'twice' as never }])
-      expect(await set('a', 1, wrong).catch(({ code }) => code)).to.equal('INVALID');
+    const { set } = createScheduledQueue();
+    for (const invalidOptions of [{}, { cron: '@daily', every_ms: 5 }, { every_ms: 5, missed: 'twice' as never }])
+      expect(await set('a', 1, invalidOptions).catch(({ code }) => code)).to.equal('INVALID');
   });
 });

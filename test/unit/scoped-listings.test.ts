@@ -28,13 +28,13 @@ function scan(names: readonly string[], patterns: readonly string[], prefix = ''
 describe('a listing scope', () => {
   it('returns each matching name once and in order, for overlapping patterns and any prefix or cursor', () => {
     const random = seededRandom(1);
-    const below = (limit: number) => random.uint32() % limit;
-    const draw = (letters: string, length_max: number) =>
-      Array.from({ length: below(length_max + 1) }, () => letters[below(letters.length)]).join('');
-    const names = [...new Set(Array.from({ length: 200 }, () => draw('abc', 4)))].sort();
+    const randomBelow = (limit: number) => random.uint32() % limit;
+    const randomString = (alphabet: string, length_max: number) =>
+      Array.from({ length: randomBelow(length_max + 1) }, () => alphabet[randomBelow(alphabet.length)]).join('');
+    const names = [...new Set(Array.from({ length: 200 }, () => randomString('abc', 4)))].sort();
     for (let round = 0; round < 500; round++) {
-      const patterns = Array.from({ length: below(5) }, () => draw('aabbc*?', 3));
-      const [prefix, after] = [draw('abc', 2), round % 2 === 0 ? undefined : draw('abc', 3)];
+      const patterns = Array.from({ length: randomBelow(5) }, () => randomString('aabbc*?', 3));
+      const [prefix, after] = [randomString('abc', 2), round % 2 === 0 ? undefined : randomString('abc', 3)];
       const expected = names.filter(
         (name) =>
           name.startsWith(prefix) &&
@@ -55,7 +55,7 @@ describe('a listing scope', () => {
 
 describe('listings by a restricted user', () => {
   const NAMES = ['a1', 'a22', 'm1', 'm2', 'z1'];
-  const OWN = ['a1', 'z1'];
+  const PERMITTED_NAMES = ['a1', 'z1'];
   let cluster: SimulatedCluster;
   let operator: Cluster;
   let team: Cluster;
@@ -69,7 +69,7 @@ describe('listings by a restricted user', () => {
   }
 
   /** Reads one row at a time, so that every cursor is used. */
-  async function namesOf(operation: OperationName, groups: readonly string[], options: OperationOptions) {
+  async function listNames(operation: OperationName, groups: readonly string[], options: OperationOptions) {
     const names: string[] = [];
     for (const group of groups) {
       for (let after = ''; ; ) {
@@ -104,20 +104,21 @@ describe('listings by a restricted user', () => {
       await cluster.result(operator.files.put(name, Buffer.from('1')));
       fence = `${name}:${(await cluster.result(operator.lock(name).acquire())).token}`;
     }
-    const each = (pattern: string) => ['key', 'queue', 'file', 'lock'].map((kind) => `${kind}=${pattern}`).join(' ');
-    team = await login('team', `read ${each('a?')} write ${each('z*')}`);
+    const forAllKinds = (pattern: string) =>
+      ['key', 'queue', 'file', 'lock'].map((kind) => `${kind}=${pattern}`).join(' ');
+    team = await login('team', `read ${forAllKinds('a?')} write ${forAllKinds('z*')}`);
   });
 
   for (const operation of ['line.keys', 'line.list', 'queue.list', 'file.list', 'lock.list'] as const)
     it(`return only permitted names from ${operation}, with and without a fence`, async () => {
       const groups = team.groups.filter((group) => (group === 'c') === /^(file|lock)/.test(operation));
-      expect(await namesOf(operation, groups, {})).to.deep.equal(OWN);
-      expect(await namesOf(operation, groups, { fence })).to.deep.equal(OWN);
+      expect(await listNames(operation, groups, {})).to.deep.equal(PERMITTED_NAMES);
+      expect(await listNames(operation, groups, { fence })).to.deep.equal(PERMITTED_NAMES);
     });
 
   it("omit unpermitted locks from a session's locks and from the list of waiters", async () => {
     const held = await cluster.result(team.read('lock.list', ['*', operator.session.id, 10]));
-    expect((held.value as [string][]).map(([name]) => name)).to.deep.equal(OWN);
+    expect((held.value as [string][]).map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
     const waiter = await cluster.result(cluster.client('waiter'));
     void Promise.allSettled(['m1', 'z1'].map((name) => waiter.lock(name).acquire()));
     await cluster.advance(500);

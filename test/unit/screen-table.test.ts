@@ -8,7 +8,7 @@ const NODES = [
   { id: 'n2', address: '127.0.0.1:7102', applied: 12, missing: [], since: 4000, note: null },
 ];
 
-function lines(width: number): string[] {
+function renderLines(width: number): string[] {
   const rows = tableRows(NODES, width, createTheme({ ascii: false, colour: false }));
   return rows.map((row) =>
     row
@@ -20,7 +20,7 @@ function lines(width: number): string[] {
 
 describe('TUI table', () => {
   it('has a column for each key, and shows a dash for an empty value', () => {
-    expect(lines(80)).to.deep.equal([
+    expect(renderLines(80)).to.deep.equal([
       'ID  ADDRESS         APPLIED  MISSING  SINCE  NOTE',
       'n1  127.0.0.1:7101        8  -         3.0s  -',
       'n2  127.0.0.1:7102       12  -         4.0s  -',
@@ -28,21 +28,21 @@ describe('TUI table', () => {
   });
 
   it('shrinks by dropping empty columns, then narrowing gaps, then truncating headers, and only then truncating values', () => {
-    expect(lines(36)).to.deep.equal([
+    expect(renderLines(36)).to.deep.equal([
       'ID  ADDRESS         APPLIED  SINCE',
       'n1  127.0.0.1:7101        8   3.0s',
       'n2  127.0.0.1:7102       12   4.0s',
     ]);
-    expect(lines(32)).to.deep.equal([
+    expect(renderLines(32)).to.deep.equal([
       'ID ADDRESS        APPLIED SINCE',
       'n1 127.0.0.1:7101       8  3.0s',
       'n2 127.0.0.1:7102      12  4.0s',
     ]);
-    expect(lines(29)).to.deep.equal([
+    expect(renderLines(29)).to.deep.equal([
       'ID ADDRESS        APPL… SINCE',
       'n1 127.0.0.1:7101     8  3.0s',
       'n2 127.0.0.1:7102    12  4.0s',
     ]);
-    expect(lines(24)[1]).to.equal('n1 127.0.0.1:…    8 3.0s');
+    expect(renderLines(24)[1]).to.equal('n1 127.0.0.1:…    8 3.0s');
   });
 });

@@ -30,10 +30,10 @@ import { until } from '../integration/until.js';
 
 const KEY = 'q3Vx-9LkTz_0bWn7HcYe2AuJr5MdPo8sGi1fKv4XyB6';
 const SECRET = `ann@concord/${KEY}`;
-const LEAK = KEY.slice(0, 12);
+const KEY_PREFIX = KEY.slice(0, 12);
 
 /** The file of a recording with one command and its result. */
-function recorded(line: string, result: unknown): Buffer {
+function recordCommand(line: string, result: unknown): Buffer {
   const told: RecordedAction[] = [
     { kind: 'output', change: { do: 'queued', id: 1, line } },
     { kind: 'output', change: { do: 'replied', id: 1, reply: successReply(line, { result }, 1) } },
@@ -42,20 +42,20 @@ function recorded(line: string, result: unknown): Buffer {
   return encodeRecording(
     buildRecording(
       'test',
-      told.map((one, i) => ({ action: one, at: i * 4000, wall: i * 4000 })),
+      told.map((event, i) => ({ action: event, at: i * 4000, wall: i * 4000 })),
     ),
   );
 }
 
 describe('secrets and local files', () => {
-  let folder = '';
-  const path = (name: string) => join(folder, name);
+  let directory = '';
+  const path = (name: string) => join(directory, name);
   const modeOf = (name: string) => statSync(path(name)).mode & 0o777;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-private-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-private-'));
   });
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   it('redacts secrets, invitations and truncated secrets, but not ordinary paths', () => {
     expect(redactSecrets(`a ${SECRET}, h:1/${SECRET} ${SECRET.slice(0, 30)}…`)).to.equal(
@@ -65,8 +65,8 @@ describe('secrets and local files', () => {
   });
 
   it('keeps secrets in typed lines, results and bytes out of a recording', () => {
-    const file = recorded(`write k ${SECRET}`, { secret: SECRET, value: Buffer.from(`\0${SECRET}`) });
-    expect(gunzipSync(file).toString()).to.not.contain(LEAK);
+    const file = recordCommand(`write k ${SECRET}`, { secret: SECRET, value: Buffer.from(`\0${SECRET}`) });
+    expect(gunzipSync(file).toString()).to.not.contain(KEY_PREFIX);
     const replay = decodeRecording(file, 'file');
     expect(replay.stateAt(replay.endTime).output[0]).to.have.deep.nested.property('reply.result', {
       secret: 'ann@concord/REDACTED',
@@ -75,11 +75,11 @@ describe('secrets and local files', () => {
   });
 
   it('keeps a secret that is pasted as two lines out of a recording', () => {
-    for (let cut = 1; cut < SECRET.length; cut++) {
-      const typed = [SECRET.slice(0, cut), SECRET.slice(cut)].map((line, id) => {
+    for (let splitAt = 1; splitAt < SECRET.length; splitAt++) {
+      const typed = [SECRET.slice(0, splitAt), SECRET.slice(splitAt)].map((line, id) => {
         return { action: { kind: 'output', change: { do: 'queued', id, line } } as const, at: id * 6000, wall: 0 };
       });
-      expect(gunzipSync(encodeRecording(buildRecording('test', typed))).toString(), `${cut}`).to.not.contain(
+      expect(gunzipSync(encodeRecording(buildRecording('test', typed))).toString(), `${splitAt}`).to.not.contain(
         KEY.slice(12, 22),
       );
     }
@@ -87,8 +87,8 @@ describe('secrets and local files', () => {
 
   it('keeps secrets out of errors', async () => {
     const error = new ConcordError('USAGE', `what is ${SECRET}`, { details: { names: [SECRET] } });
-    expect(JSON.stringify(errorReply(SECRET, error, null))).to.not.contain(LEAK);
-    expect(inspect(await connect({ nodes: [SECRET] }).catch((thrown) => thrown))).to.not.contain(LEAK);
+    expect(JSON.stringify(errorReply(SECRET, error, null))).to.not.contain(KEY_PREFIX);
+    expect(inspect(await connect({ nodes: [SECRET] }).catch((thrown) => thrown))).to.not.contain(KEY_PREFIX);
   });
 
   it('keeps secrets out of the history file, removes stored secrets, and restricts the file mode to 0600', async () => {
@@ -105,7 +105,7 @@ describe('secrets and local files', () => {
 
   for (const kind of [BACKUP_FILE, RECORDING_FILE])
     describe(`saving a ${kind.name}`, () => {
-      const bytes = () => (kind === BACKUP_FILE ? new BackupWriter().begin('concord', 1) : recorded('size', 0));
+      const bytes = () => (kind === BACKUP_FILE ? new BackupWriter().begin('concord', 1) : recordCommand('size', 0));
       const write = async (name: string, force = false, read = () => Readable.from([bytes()])) =>
         savePrivateFile(read, await resolveDestination(name, path(name)), { kind, force }).catch(
           (error: Error) => error.message,
@@ -128,12 +128,12 @@ describe('secrets and local files', () => {
 
       it('does not replace an unrelated file that appears during the write', async () => {
         const read = () => {
-          expect(readdirSync(folder).map(modeOf)).to.deep.equal([0o600]);
+          expect(readdirSync(directory).map(modeOf)).to.deep.equal([0o600]);
           writeFileSync(path('file'), 'text');
           return Readable.from([bytes()]);
         };
         expect(await write('file', false, read)).to.contain(`is not a ${kind.name}`);
-        expect(readdirSync(folder)).to.deep.equal(['file']);
+        expect(readdirSync(directory)).to.deep.equal(['file']);
       });
     });
 });

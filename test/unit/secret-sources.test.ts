@@ -12,7 +12,7 @@ import { createLoginEnv } from '../../tui/session/login.js';
 
 const CLUSTER = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
 const SECRET = generateSecret('ann', CLUSTER).text;
-const NEXT = generateSecret('ann', CLUSTER).text;
+const NEXT_SECRET = generateSecret('ann', CLUSTER).text;
 
 describe('parsing a secret', () => {
   const utf16 = (text: string) => Buffer.from(text, 'utf16le');
@@ -30,8 +30,8 @@ describe('parsing a secret', () => {
   });
 
   it('accepts a second secret that was appended in another encoding', () => {
-    const bytes = Buffer.concat([Buffer.from(`${SECRET}\n`), utf16(`\uFEFF${NEXT}\r\n`)]);
-    expect(parseSecrets(bytes, 'it').map(({ text }) => text)).to.deep.equal([SECRET, NEXT]);
+    const bytes = Buffer.concat([Buffer.from(`${SECRET}\n`), utf16(`\uFEFF${NEXT_SECRET}\r\n`)]);
+    expect(parseSecrets(bytes, 'it').map(({ text }) => text)).to.deep.equal([SECRET, NEXT_SECRET]);
   });
 
   it('reports the source and the cause of an error in one line, without the secret', () => {
@@ -86,28 +86,28 @@ describe('the secret store', () => {
       expect(store.problem).to.contain(cause);
       expect(warnings).to.have.length(1);
       expect(store.current[0].text).to.equal(SECRET);
-      source = () => NEXT;
-      expect([await refresh(), store.problem, store.current[0].text]).to.deep.equal([null, undefined, NEXT]);
+      source = () => NEXT_SECRET;
+      expect([await refresh(), store.problem, store.current[0].text]).to.deep.equal([null, undefined, NEXT_SECRET]);
     });
 
   it('shares one call of an async source function among concurrent refreshes', async () => {
     let calls = 0;
-    source = async () => (++calls === 1 ? NEXT : '');
+    source = async () => (++calls === 1 ? NEXT_SECRET : '');
     expect(await Promise.all([refresh(), refresh(), refresh()])).to.deep.equal([null, null, null]);
     expect(calls).to.equal(1);
   });
 
   it('uses a result that arrives after its timeout, unless a newer result has arrived', async () => {
-    const returns: ((text: string) => void)[] = [];
-    source = () => new Promise((resolve) => returns.push(resolve));
+    const resolvers: ((text: string) => void)[] = [];
+    source = () => new Promise((resolve) => resolvers.push(resolve));
     await refresh();
     await refresh();
     const third = refresh();
-    returns[1]?.(NEXT);
+    resolvers[1]?.(NEXT_SECRET);
     expect(await third).to.equal(null);
-    returns[0]?.(SECRET);
+    resolvers[0]?.(SECRET);
     await nextTurn();
-    expect(store.current[0].text).to.equal(NEXT);
+    expect(store.current[0].text).to.equal(NEXT_SECRET);
   });
 
   it('does not call back after a refresh is cancelled', async () => {
@@ -119,17 +119,17 @@ describe('the secret store', () => {
 });
 
 describe('--secret-file', () => {
-  let folder = '';
+  let directory = '';
   const identityOf = (file: string) => createLoginEnv({ by: 'secret', file }).env.network.identity;
 
   before(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-secret-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-secret-'));
   });
-  after(() => rmSync(folder, { recursive: true }));
+  after(() => rmSync(directory, { recursive: true }));
 
   it('reports the file and the cause if the file is missing, a directory or too large', () => {
-    expect(() => identityOf(join(folder, 'none'))).to.throw(/secret file .*none cannot be read: no such file/);
-    expect(() => identityOf(folder)).to.throw('it is a directory');
+    expect(() => identityOf(join(directory, 'none'))).to.throw(/secret file .*none cannot be read: no such file/);
+    expect(() => identityOf(directory)).to.throw('it is a directory');
     expect(() => identityOf('/dev/zero')).to.throw('larger than 64 KiB');
   });
 
@@ -138,16 +138,16 @@ describe('--secret-file', () => {
   });
 
   it('reads a regular file again for each connection', async () => {
-    const file = join(folder, 'secret');
+    const file = join(directory, 'secret');
     writeFileSync(file, SECRET);
     const identity = identityOf(file);
-    writeFileSync(file, NEXT);
+    writeFileSync(file, NEXT_SECRET);
     await new Promise((resolve) => identity?.source?.refresh(resolve));
-    expect(`${identity?.secret()}`).to.equal(NEXT);
+    expect(`${identity?.secret()}`).to.equal(NEXT_SECRET);
   });
 
   it('reads a FIFO once and keeps the secret for reconnects', async () => {
-    const file = join(folder, 'fifo');
+    const file = join(directory, 'fifo');
     spawnSync('mkfifo', [file]);
     spawn('sh', ['-c', 'echo "$S" > "$F"'], { env: { ...process.env, S: SECRET, F: file } });
     const identity = identityOf(file);

@@ -4,10 +4,11 @@ import { summarizeReply } from '../../tui/session/sentences.js';
 import { okReply } from '../terminal/screen-world.js';
 
 const lock = { lock: 'deploy', mode: 'x', token: 8, session: 7 };
-const RM_TOLD = 'deleted img/logo.png; for 24 hours, `revert` can restore a version listed by `versions img/logo.png`';
+const RM_MESSAGE =
+  'deleted img/logo.png; for 24 hours, `revert` can restore a version listed by `versions img/logo.png`';
 
 describe('success message of a command', () => {
-  for (const [line, result, told] of [
+  for (const [line, result, message] of [
     ['enqueue 5', { queue: 'default', id: 12 }, 'added message 12 to queue default'],
     [
       'produce jobs 5 --dedup a',
@@ -33,22 +34,22 @@ describe('success message of a command', () => {
       'stored img/logo.png (12.3 kB) on n1 and n2; not yet on n3',
     ],
     ['get img/logo.png', { size: 12_300, from: 'n2', to: 'logo.png' }, 'downloaded 12.3 kB to logo.png from n2'],
-    ['rm img/logo.png', { path: 'img/logo.png', version: 7 }, RM_TOLD],
+    ['rm img/logo.png', { path: 'img/logo.png', version: 7 }, RM_MESSAGE],
     ['evict never', { key: 'never', state: 'I' }, 'evicted never from the cache of n1'],
     ['kill n1', { node: 'n1', state: 'killed', pid: null }, 'killed n1: `start n1` restarts it'],
     ['transfer n2 --all', [{}, {}], 'transferred the leadership of 2 groups to n2'],
     ['heal', { faults: [] }, 'no active faults'],
     ['use auto', { node: 'auto' }, 'commands now go to the current leader'],
   ] as const) {
-    it(`formats the result of \`${line}\` as "${told}"`, () => {
-      expect(summarizeReply(okReply(line, result))).to.equal(told);
+    it(`formats the result of \`${line}\` as "${message}"`, () => {
+      expect(summarizeReply(okReply(line, result))).to.equal(message);
     });
   }
 
   it('reports an empty queue or a missing key', () => {
-    const none = { found: false } as const;
-    expect(summarizeReply(okReply('dequeue', null, none))).to.equal('queue default is empty');
-    expect(summarizeReply(okReply('read city', null, none))).to.equal('key city does not exist');
+    const notFound = { found: false } as const;
+    expect(summarizeReply(okReply('dequeue', null, notFound))).to.equal('queue default is empty');
+    expect(summarizeReply(okReply('read city', null, notFound))).to.equal('key city does not exist');
   });
 
   it('is empty if the result needs no explanation or the command is unknown', () => {

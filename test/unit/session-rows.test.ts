@@ -18,8 +18,8 @@ describe('session listing', () => {
     void Promise.allSettled([b.lock('k').acquire(), b.queue().dequeue({ wait_ms: 60_000 })]);
     await cluster.advance(500);
     const rows = (await cluster.result(a.admin('sessions', null))).value as readonly SessionRow[];
-    const own = rows.filter(({ client }) => !client.startsWith('cache:'));
-    expect(own.map(({ client, locks, inflight }) => [client, locks, inflight])).to.deep.equal([
+    const clientRows = rows.filter(({ client }) => !client.startsWith('cache:'));
+    expect(clientRows.map(({ client, locks, inflight }) => [client, locks, inflight])).to.deep.equal([
       ['a', 3, 0],
       ['b', 0, 2],
     ]);

@@ -10,21 +10,28 @@ import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
-import { answer, envelopeOf, Replica } from './replica.js';
+import { commandEnvelope, responseOf, TestReplica } from './replica.js';
 
 const ROWS_MAX = SESSION_SERVICE.limits.session_rows_max.value;
 
-function coordination(limits: { sessions_max?: number } = {}) {
+function createCoordinationGroup(limits: { sessions_max?: number } = {}) {
   const tables = new Tables();
   const { machine, sessions } = createCoordinationMachine(tables, limits);
-  const c = new Replica(machine);
-  const open = (client = 'cli-1', ttl_ms = 10_000) => c.ask(0, 0, 'session.open', [client, ttl_ms]);
-  return { tables, machine, sessions, c, open, opened: (client?: string, ttl?: number) => open(client, ttl) as number };
+  const c = new TestReplica(machine);
+  const open = (client = 'cli-1', ttl_ms = 10_000) => c.execute(0, 0, 'session.open', [client, ttl_ms]);
+  return {
+    tables,
+    machine,
+    sessions,
+    c,
+    open,
+    openSession: (client?: string, ttl?: number) => open(client, ttl) as number,
+  };
 }
 
 describe('session service', () => {
   it('uses the index of the opening log entry as the session ID', () => {
-    const { c, sessions, open } = coordination();
+    const { c, sessions, open } = createCoordinationGroup();
     c.index = 41;
     c.time = 5000;
     expect(open('cli-1', 10_000)).to.equal(42);
@@ -34,37 +41,37 @@ describe('session service', () => {
   });
 
   it("leaves a cache's session to expire by TTL if another client closes it, because the cache may still serve hits", () => {
-    const { c, sessions, opened } = coordination();
-    const [cache, other, next] = [opened('cache:n1'), opened('cli-1'), opened('cache:n1')];
-    expect(c.ask(other, 1, 'session.close', [cache])).to.equal(true);
+    const { c, sessions, openSession } = createCoordinationGroup();
+    const [cache, other, next] = [openSession('cache:n1'), openSession('cli-1'), openSession('cache:n1')];
+    expect(c.execute(other, 1, 'session.close', [cache])).to.equal(true);
     expect([sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true]);
-    expect(c.ask(next, 1, 'session.close', [cache]), 'closed by the next instance of the same node').to.equal(true);
+    expect(c.execute(next, 1, 'session.close', [cache]), 'closed by the next instance of the same node').to.equal(true);
     expect([sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([false, false]);
-    expect(c.ask(next, 2, 'session.close', [next]), 'closed by itself').to.equal(true);
+    expect(c.execute(next, 2, 'session.close', [next]), 'closed by itself').to.equal(true);
     expect(sessions.isOpen(next)).to.equal(false);
   });
 
   it('distinguishes cache sessions from client sessions with the same name, once all members support it', () => {
-    const { c, sessions, opened } = coordination();
-    const open = (name: string) => c.ask(0, 0, 'session.open', ['cache:n1', 10_000], { name }) as number;
-    const before = opened('cache:n1');
+    const { c, sessions, openSession } = createCoordinationGroup();
+    const open = (name: string) => c.execute(0, 0, 'session.open', ['cache:n1', 10_000], { name }) as number;
+    const before = openSession('cache:n1');
     c.apply(encodeTimestampEntry(1_000_000, false));
-    const [cache, client, other] = [open('cache'), open(''), opened('cli-1')];
+    const [cache, client, other] = [open('cache'), open(''), openSession('cli-1')];
     const nodes = [before, cache, client, other].map((id) => [...sessions.allWithNodes(id)][0]?.node);
     expect(nodes).to.deep.equal(['n1', 'n1', undefined, undefined]);
-    for (const [lane, id] of [client, cache].entries()) c.ask(other, lane + 1, 'session.close', [id]);
+    for (const [lane, id] of [client, cache].entries()) c.execute(other, lane + 1, 'session.close', [id]);
     expect([sessions.isOpen(client), sessions.isExpiring(cache)]).to.deep.equal([false, true]);
-    const namesake = open('');
-    c.ask(namesake, 1, 'session.close', [before]);
+    const sameName = open('');
+    c.execute(sameName, 1, 'session.close', [before]);
     expect(sessions.isExpiring(before), 'a client with the same name cannot know that the cache has stopped').to.equal(
       true,
     );
   });
 
   it('lists sessions in ID order', () => {
-    const { c, sessions, opened } = coordination();
-    const ids = [opened('a', 1000), opened('b', 3_600_000), opened('a', 2000)];
-    expect(c.look('session.list', [])).to.deep.equal([
+    const { c, sessions, openSession } = createCoordinationGroup();
+    const ids = [openSession('a', 1000), openSession('b', 3_600_000), openSession('a', 2000)];
+    expect(c.query('session.list', [])).to.deep.equal([
       [ids[0], 'a', 1000, ids[0]],
       [ids[1], 'b', 3_600_000, ids[1]],
       [ids[2], 'a', 2000, ids[2]],
@@ -77,21 +84,21 @@ describe('session service', () => {
   });
 
   it('lists no more sessions than fit in a frame', () => {
-    const { c, opened } = coordination();
-    for (let i = 0; i <= ROWS_MAX; i++) opened('é'.repeat(255));
-    expect(c.look('session.list', [])).to.have.length(ROWS_MAX);
+    const { c, openSession } = createCoordinationGroup();
+    for (let i = 0; i <= ROWS_MAX; i++) openSession('é'.repeat(255));
+    expect(c.query('session.list', [])).to.have.length(ROWS_MAX);
   });
 
   for (const ttl of [0, 999, 3_600_001, 4_294_967_295]) {
     it(`rejects a TTL of ${ttl} ms`, () => {
-      const { open, sessions } = coordination();
+      const { open, sessions } = createCoordinationGroup();
       expect(open('cli-1', ttl)).to.equal('INVALID');
       expect(sessions.size).to.equal(0);
     });
   }
 
   it('rejects a client name that is empty or not printable', () => {
-    const { open, sessions } = coordination();
+    const { open, sessions } = createCoordinationGroup();
     for (const name of ['', 'a\u001b[2J', 'a\nb', 'a\u202eb', 'a\u0085b', 'a\u200bb']) {
       expect(open(name), JSON.stringify(name)).to.equal('INVALID');
     }
@@ -101,41 +108,41 @@ describe('session service', () => {
   });
 
   it('rejects new sessions at the session limit until another session ends', () => {
-    const { open, opened, c } = coordination({ sessions_max: 2 });
-    const first = opened();
-    opened();
+    const { open, openSession, c } = createCoordinationGroup({ sessions_max: 2 });
+    const first = openSession();
+    openSession();
     expect(open()).to.equal('OVERLOADED');
     c.apply(encodeExpireEntry([first]));
     expect(open()).to.be.a('number');
   });
 
   it('lets a session close itself, and responds to a retry with SESSION_EXPIRED', () => {
-    const { c, sessions, opened } = coordination();
-    const id = opened();
+    const { c, sessions, openSession } = createCoordinationGroup();
+    const id = openSession();
     const applied = c.run(id, 1, 'session.close', [id]);
-    expect(answer(applied.outcome)).to.equal(true);
+    expect(responseOf(applied.outcome)).to.equal(true);
     expect(applied.ended).to.deep.equal([id]);
     expect(sessions.isOpen(id)).to.equal(false);
     expect(c.machine.hasLane(id)).to.equal(false);
     expect([...c.machine.sessions()]).to.deep.equal([]);
-    expect(c.ask(id, 1, 'session.close', [id])).to.equal('SESSION_EXPIRED');
+    expect(c.execute(id, 1, 'session.close', [id])).to.equal('SESSION_EXPIRED');
   });
 
   it('lets a session close another session, and deduplicates a retry', () => {
-    const { c, sessions, opened } = coordination();
-    const [mine, other] = [opened(), opened()];
-    expect(c.run(mine, 1, 'session.close', [other])).to.deep.include({ ended: [other] });
+    const { c, sessions, openSession } = createCoordinationGroup();
+    const [own, other] = [openSession(), openSession()];
+    expect(c.run(own, 1, 'session.close', [other])).to.deep.include({ ended: [other] });
     expect(sessions.isOpen(other)).to.equal(false);
-    const repeat = c.run(mine, 1, 'session.close', [other]);
-    expect(answer(repeat.outcome)).to.equal(true);
+    const repeat = c.run(own, 1, 'session.close', [other]);
+    expect(responseOf(repeat.outcome)).to.equal(true);
     expect(repeat.ended).to.deep.equal([]);
-    expect(c.ask(mine, 2, 'session.close', [other]), 'the other session no longer exists').to.equal(false);
-    expect(c.ask(other, 1, 'session.close', [mine])).to.equal('SESSION_EXPIRED');
+    expect(c.execute(own, 2, 'session.close', [other]), 'the other session no longer exists').to.equal(false);
+    expect(c.execute(other, 1, 'session.close', [own])).to.equal('SESSION_EXPIRED');
   });
 
   it('ends only the open sessions that an expiry entry lists', () => {
-    const { c, opened, sessions } = coordination();
-    const [closed, expired, alive] = [opened(), opened(), opened()];
+    const { c, openSession, sessions } = createCoordinationGroup();
+    const [closed, expired, alive] = [openSession(), openSession(), openSession()];
     c.run(closed, 1, 'session.close', [closed]);
     const applied = c.apply(encodeExpireEntry([closed, expired, 999, expired]));
     expect(applied.ended).to.deep.equal([expired]);
@@ -144,66 +151,66 @@ describe('session service', () => {
   });
 
   it('rejects every command of an expired session', () => {
-    const { c, opened } = coordination();
-    const id = opened();
-    c.ask(id, 1, 'session.close', [999]);
+    const { c, openSession } = createCoordinationGroup();
+    const id = openSession();
+    c.execute(id, 1, 'session.close', [999]);
     c.apply(encodeExpireEntry([id]));
-    for (const lane of [1, 2, 3]) expect(c.ask(id, lane, 'session.close', [id])).to.equal('SESSION_EXPIRED');
+    for (const lane of [1, 2, 3]) expect(c.execute(id, lane, 'session.close', [id])).to.equal('SESSION_EXPIRED');
     expect(c.machine.cachedResponse(id, 1)).to.equal(undefined);
   });
 
   it('leaves no rows after a session closes', () => {
-    const { c, opened, tables } = coordination();
+    const { c, openSession, tables } = createCoordinationGroup();
     const empty = tables.fingerprint();
-    const id = opened();
-    c.ask(id, 1, 'session.close', [999]);
-    c.ask(id, 2, 'session.close', [id]);
+    const id = openSession();
+    c.execute(id, 1, 'session.close', [999]);
+    c.execute(id, 2, 'session.close', [id]);
     expect(tables.fingerprint()).to.equal(empty);
   });
 
   it('applies sequence number checks in the coordination group, as in a shard', () => {
-    const { c, opened } = coordination();
-    const [mine, other] = [opened(), opened()];
-    expect(c.machine.hasLane(mine), 'before the first command').to.equal(true);
-    expect(c.ask(mine, 2, 'session.close', [other])).to.equal('LANE_GAP');
-    expect(c.ask(mine, 1, 'lane.void', [])).to.equal('VOID');
-    expect(c.ask(mine, 1, 'session.close', [other])).to.equal('VOID');
-    expect(c.ask(mine, 2, 'session.close', [other])).to.equal(true);
+    const { c, openSession } = createCoordinationGroup();
+    const [own, other] = [openSession(), openSession()];
+    expect(c.machine.hasLane(own), 'before the first command').to.equal(true);
+    expect(c.execute(own, 2, 'session.close', [other])).to.equal('LANE_GAP');
+    expect(c.execute(own, 1, 'lane.void', [])).to.equal('VOID');
+    expect(c.execute(own, 1, 'session.close', [other])).to.equal('VOID');
+    expect(c.execute(own, 2, 'session.close', [other])).to.equal(true);
   });
 
   it('accepts only `session.open` without a session, and rejects it within a session', () => {
-    const { c, opened } = coordination();
-    const id = opened();
-    expect(c.ask(id, 1, 'session.open', ['cli-2', 10_000])).to.equal('INVALID');
-    expect(c.ask(0, 1, 'session.open', ['cli-2', 10_000])).to.equal('INVALID');
-    expect(c.ask(0, 0, 'session.close', [id])).to.equal('INVALID');
+    const { c, openSession } = createCoordinationGroup();
+    const id = openSession();
+    expect(c.execute(id, 1, 'session.open', ['cli-2', 10_000])).to.equal('INVALID');
+    expect(c.execute(0, 1, 'session.open', ['cli-2', 10_000])).to.equal('INVALID');
+    expect(c.execute(0, 0, 'session.close', [id])).to.equal('INVALID');
   });
 
   it('ignores a sweep entry in the coordination group', () => {
-    const { c, opened, sessions } = coordination();
-    const id = opened();
+    const { c, openSession, sessions } = createCoordinationGroup();
+    const id = openSession();
     expect(c.apply(encodeSweepEntry(1000, [id])).ended).to.deep.equal([]);
     expect(sessions.isOpen(id)).to.equal(true);
     expect(c.machine.ignoredEntries).to.equal(1);
   });
 
   it('restores sessions and cached responses from existing rows', () => {
-    const { c, opened, tables } = coordination();
-    const id = opened();
-    c.ask(id, 1, 'session.close', [999]);
+    const { c, openSession, tables } = createCoordinationGroup();
+    const id = openSession();
+    c.execute(id, 1, 'session.close', [999]);
     const { machine, sessions } = createCoordinationMachine(tables);
     expect(sessions.isOpen(id)).to.equal(true);
-    expect(answer(machine.cachedResponse(id, 1))).to.equal(false);
+    expect(responseOf(machine.cachedResponse(id, 1))).to.equal(false);
   });
 
   it('rejects malformed arguments, a read sent as a command, and a command sent as a read', () => {
-    const { c, opened } = coordination();
-    const id = opened();
-    const wrong = envelopeOf('c', id, 1, 'session.list', []);
-    expect(answer(c.apply(encodeCommandEntry(wrong)).outcome), 'a read').to.equal('INVALID');
-    expect(c.ask(id, 2, 'session.close', [] as never)).to.equal('INVALID');
-    expect(c.look('session.close', [id])).to.equal('INVALID');
-    expect(c.look('session.list', [1] as never)).to.equal('INVALID');
+    const { c, openSession } = createCoordinationGroup();
+    const id = openSession();
+    const wrong = commandEnvelope('c', id, 1, 'session.list', []);
+    expect(responseOf(c.apply(encodeCommandEntry(wrong)).outcome), 'a read').to.equal('INVALID');
+    expect(c.execute(id, 2, 'session.close', [] as never)).to.equal('INVALID');
+    expect(c.query('session.close', [id])).to.equal('INVALID');
+    expect(c.query('session.list', [1] as never)).to.equal('INVALID');
   });
 
   it('allows session operations on a nearly full disk, because deleting data requires a session', () => {

@@ -8,9 +8,9 @@ import { formatQuantity, parseQuantity, unitOf } from '../../protocol/quantity.j
 import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../protocol/settings.js';
 import { parseConfig } from '../../tui/cluster/config.js';
 
-const BASE = { id: 'n1', listen: '127.0.0.1:7101', data: '/nowhere/n1', peers: 'n1=127.0.0.1:7101' };
+const BASE_SETTINGS = { id: 'n1', listen: '127.0.0.1:7101', data: '/nowhere/n1', peers: 'n1=127.0.0.1:7101' };
 
-function messageOf(task: () => unknown): string {
+function errorMessageOf(task: () => unknown): string {
   try {
     task();
   } catch (error) {
@@ -34,15 +34,17 @@ describe('settings input', () => {
   });
 
   /** The values of `lines` are written to the file as they are. */
-  function read(lines: object, variables = {}, flags: string[] = [], addresses: string[] = []) {
-    const text = Object.entries({ version: 1, ...BASE, ...lines }).map(([name, value]) => `${name}: ${value}\n`);
+  function readSettings(lines: object, variables = {}, flags: string[] = [], addresses: string[] = []) {
+    const text = Object.entries({ version: 1, ...BASE_SETTINGS, ...lines }).map(
+      ([name, value]) => `${name}: ${value}\n`,
+    );
     writeFileSync('conf/node.yaml', text.join(''));
     return resolveConfig(['--config', 'conf/node.yaml', ...flags], '1', { variables, addresses });
   }
   const readLocal = (lines: string, address = '127.0.0.1:7101', data = 'data') =>
     parseConfig(`version: 1\ncluster: c\ndata: ${data}\nnodes:\n  n1: ${address}\n${lines}`, join(root, 'local.yaml'));
 
-  function putNode(data: string): void {
+  function createNodeData(data: string): void {
     mkdirSync(data, { recursive: true });
     writeFileSync(join(data, 'identity.json'), '');
   }
@@ -50,31 +52,34 @@ describe('settings input', () => {
   describe('relative paths', () => {
     it('resolve against the directory of the settings file that contains them', () => {
       const paths = { data: 'd', cert: 'c', key: 'k', ca: 'a', from: 'f', log_file: 'l' };
-      const { config } = read(paths);
+      const { config } = readSettings(paths);
       for (const [name, path] of Object.entries(paths)) expect(config).to.have.property(name, join(root, 'conf', path));
     });
 
     it('resolve against the working directory if given in a flag or an environment variable', () => {
-      const { config } = read({}, { CONCORD_NODE_LOG_FILE: 'l' }, ['--data', 'd']);
+      const { config } = readSettings({}, { CONCORD_NODE_LOG_FILE: 'l' }, ['--data', 'd']);
       expect(config).to.include({ data: join(root, 'd'), log_file: join(root, 'l') });
     });
 
     it('are not resolved if they name standard input or output', () => {
-      expect(read({ log_file: 'stdout' }, {}, ['--from', '-']).config).to.include({ from: '-', log_file: 'stdout' });
+      expect(readSettings({ log_file: 'stdout' }, {}, ['--from', '-']).config).to.include({
+        from: '-',
+        log_file: 'stdout',
+      });
     });
 
     it('keep using data that release 0.2.0 put in the working directory, with a warning', () => {
-      putNode('data');
+      createNodeData('data');
       mkdirSync('conf/data');
-      const { config, warnings } = read({ data: 'data' });
+      const { config, warnings } = readSettings({ data: 'data' });
       expect(config.data).to.equal(join(root, 'data'));
       expect(warnings.join()).to.contain(`data: ${join(root, 'data')}`);
     });
 
     it("are rejected if both the working directory and the settings file's directory contain node data", () => {
-      putNode('data');
-      putNode('conf/data');
-      expect(() => read({ data: 'data' })).to.throw(`\`data: ${root}/data\` or \`data: ${root}/conf/data\``);
+      createNodeData('data');
+      createNodeData('conf/data');
+      expect(() => readSettings({ data: 'data' })).to.throw(`\`data: ${root}/data\` or \`data: ${root}/conf/data\``);
     });
   });
 
@@ -90,17 +95,17 @@ describe('settings input', () => {
     ] as const)
       it(`is rejected with the variable's name in the path ${JSON.stringify(value)}`, () => {
         for (const variable of ['CONCORD_NODE_DATA', 'CONCORD_NODE_LOG_FILE'])
-          expect(() => read({}, { [variable]: value })).to.throw(new RegExp(`${variable}: .*${cause}`));
+          expect(() => readSettings({}, { [variable]: value })).to.throw(new RegExp(`${variable}: .*${cause}`));
       });
 
     it("is rejected with the variable's name in the settings file path and in the cluster name", () => {
-      const around = { variables: { CONCORD_NODE_CONFIG: 'node.yaml\r' }, addresses: [] };
-      expect(() => resolveConfig([], '1', around)).to.throw(/CONCORD_NODE_CONFIG: .*carriage return/);
-      expect(() => read({}, { CONCORD_NODE_CLUSTER: '"prod"' })).to.throw(/CONCORD_NODE_CLUSTER: .*quotes/);
+      const processInfo = { variables: { CONCORD_NODE_CONFIG: 'node.yaml\r' }, addresses: [] };
+      expect(() => resolveConfig([], '1', processInfo)).to.throw(/CONCORD_NODE_CONFIG: .*carriage return/);
+      expect(() => readSettings({}, { CONCORD_NODE_CLUSTER: '"prod"' })).to.throw(/CONCORD_NODE_CLUSTER: .*quotes/);
     });
 
     it('is removed from numbers, booleans and addresses', () => {
-      const { config } = read(
+      const { config } = readSettings(
         {},
         {
           CONCORD_NODE_SHARDS: '"4"\r',
@@ -113,8 +118,8 @@ describe('settings input', () => {
     });
 
     it('is accepted with a warning if release 0.2.0 created node data under that literal path', () => {
-      putNode('~/n1');
-      const { config, warnings } = read({ data: '~/n1' });
+      createNodeData('~/n1');
+      const { config, warnings } = readSettings({ data: '~/n1' });
       expect(config.data).to.equal(join(root, '~/n1'));
       expect(warnings).to.have.length(1);
     });
@@ -138,11 +143,14 @@ describe('settings input', () => {
       for (const text of ['512M', '512m', '2s', '1,5Gi', '1.5', '-1Mi', 'Mi', ''])
         expect(parseQuantity(text, 'bytes'), text).to.equal(undefined);
       for (const text of ['2Mi', '1M', '1.000ms']) expect(parseQuantity(text, 'ms'), text).to.equal(undefined);
-      expect(() => read({ shards: '4Ki' })).to.throw('shards: expected an integer');
+      expect(() => readSettings({ shards: '4Ki' })).to.throw('shards: expected an integer');
     });
 
     it('are accepted in the settings file, in environment variables and in flags', () => {
-      const { config } = read({ memory_budget: '1Gi' }, { CONCORD_NODE_ELECTION_MS: '2s' }, ['--log-budget', '2GiB']);
+      const { config } = readSettings({ memory_budget: '1Gi' }, { CONCORD_NODE_ELECTION_MS: '2s' }, [
+        '--log-budget',
+        '2GiB',
+      ]);
       expect(config).to.include({ memory_budget: 2 ** 30, election_ms: 2000, log_budget: 2 ** 31 });
     });
 
@@ -153,32 +161,36 @@ describe('settings input', () => {
   });
 
   describe('values suggested in messages', () => {
-    const boundsIn = (message: string) => [...message.matchAll(/(\d\w*) to (\d\w*)/g)].flatMap((pair) => pair.slice(1));
+    const extractBounds = (message: string) =>
+      [...message.matchAll(/(\d\w*) to (\d\w*)/g)].flatMap((pair) => pair.slice(1));
     /** Settings that depend on each other, at the values that allow the whole range of the other. */
     const widest = { heartbeat_ms: 5, election_ms: 60_000, segment_bytes: 65_536, log_budget: 2 ** 40 };
 
     it('accepts the printed range bounds and default of every numeric setting', () => {
-      for (const [name, { kind, default: standard }] of ALL_SETTINGS) {
+      for (const [name, { kind, default: defaultValue }] of ALL_SETTINGS) {
         if (kind !== 'number') continue;
-        const bounds = boundsIn(messageOf(() => read({ [name]: -1 })));
+        const bounds = extractBounds(errorMessageOf(() => readSettings({ [name]: -1 })));
         expect(bounds, name).not.to.be.empty;
-        for (const value of [...bounds, formatQuantity(Number(standard), unitOf(name))])
-          read({ ...widest, [name]: value });
-        read(widest, { [toEnvVarName(name)]: bounds.at(-1) });
-        read(widest, {}, [toFlagName(name), bounds.at(-1) ?? '']);
+        for (const value of [...bounds, formatQuantity(Number(defaultValue), unitOf(name))])
+          readSettings({ ...widest, [name]: value });
+        readSettings(widest, { [toEnvVarName(name)]: bounds.at(-1) });
+        readSettings(widest, {}, [toFlagName(name), bounds.at(-1) ?? '']);
       }
     });
 
     it("accepts the range bounds and addresses suggested for a local cluster's configuration file", () => {
       for (const name of ['stop_grace_ms', 'memory_budget', 'log_budget', 'cache_flush_ms', 'cache_bytes'])
-        for (const value of boundsIn(messageOf(() => readLocal(`${name}: x`)))) readLocal(`${name}: ${value}`);
-      const [, first, second] = /such as (\S+) or (\S+)/.exec(messageOf(() => readLocal('', 'localhost:1'))) ?? [];
+        for (const value of extractBounds(errorMessageOf(() => readLocal(`${name}: x`))))
+          readLocal(`${name}: ${value}`);
+      const [, first, second] = /such as (\S+) or (\S+)/.exec(errorMessageOf(() => readLocal('', 'localhost:1'))) ?? [];
       for (const address of [first, second]) readLocal('', address ?? '');
     });
 
     it('accepts the quoted form suggested for an unquoted IPv6 address', () => {
-      const suggestion = (task: () => unknown) => /needs quotes: (\S+)/.exec(messageOf(task))?.[1] ?? '';
-      expect(read({ http: suggestion(() => read({ http: '[::1]:80' })) }).config.http).to.equal('[::1]:80');
+      const suggestion = (task: () => unknown) => /needs quotes: (\S+)/.exec(errorMessageOf(task))?.[1] ?? '';
+      expect(readSettings({ http: suggestion(() => readSettings({ http: '[::1]:80' })) }).config.http).to.equal(
+        '[::1]:80',
+      );
       readLocal(
         '',
         suggestion(() => readLocal('', '[::1]:7101')),
@@ -187,18 +199,18 @@ describe('settings input', () => {
 
     it('accepts each address suggested for `advertise`', () => {
       const lines = { listen: '"[::]:7101"', peers: '', join: '127.0.0.1:7102', insecure: true };
-      const message = messageOf(() => read(lines, {}, [], ['10.0.0.1', 'fd00::1']));
+      const message = errorMessageOf(() => readSettings(lines, {}, [], ['10.0.0.1', 'fd00::1']));
       const choices = message.split('reach this node: ')[1]?.split(', ') ?? [];
-      const advertised = choices.map((advertise) => read({ ...lines, advertise }).config.advertise);
+      const advertised = choices.map((advertise) => readSettings({ ...lines, advertise }).config.advertise);
       expect(advertised).to.deep.equal(['10.0.0.1:7101', '[fd00::1]:7101']);
     });
 
     it('accepts the output of --check as a settings file', () => {
       const peers = 'n1=[::1]:7101,n2=[::1]:7102';
-      const told = read({ listen: '"[::1]:7101"', peers, cluster: '"2024"', data: '"a: #b"' });
-      const rows = formatConfig(told).trimEnd().split('\n');
+      const resolved = readSettings({ listen: '"[::1]:7101"', peers, cluster: '"2024"', data: '"a: #b"' });
+      const rows = formatConfig(resolved).trimEnd().split('\n');
       const lines = rows.map((row) => row.split(/ {2,}/)).filter(([, value]) => value !== '-');
-      expect(read(Object.fromEntries(lines)).config).to.deep.equal(told.config);
+      expect(readSettings(Object.fromEntries(lines)).config).to.deep.equal(resolved.config);
     });
   });
 });

@@ -9,11 +9,11 @@ import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import { formatQuantity, unitOf } from '../../protocol/quantity.js';
 import { ALL_SETTINGS, SETTINGS, type SettingDeclaration, toEnvVarName, toFlagName } from '../../protocol/settings.js';
 import { projectRoot } from '../mutations/source.js';
-import { pageWith, withPart } from './page.js';
+import { readGeneratedPage, replaceSection } from './page.js';
 
-const EXAMPLE = 'configs/node.example.yaml';
+const EXAMPLE_PATH = 'configs/node.example.yaml';
 /** Of a node whose settings without a default are these. */
-const FIRST: Readonly<Record<string, string>> = {
+const EXAMPLE_VALUES: Readonly<Record<string, string>> = {
   id: 'n1',
   listen: '10.0.0.11:7101',
   data: '/var/lib/concord',
@@ -23,11 +23,11 @@ const FIRST: Readonly<Record<string, string>> = {
   ca: '/etc/concord/ca.pem',
 };
 
-function standardOf(name: string, { default: standard, kind }: SettingDeclaration): string {
-  if (standard === undefined) return 'required';
-  return typeof standard === 'number' && kind === 'number'
-    ? formatQuantity(standard, unitOf(name))
-    : String(standard) || '-';
+function formatDefault(name: string, { default: defaultValue, kind }: SettingDeclaration): string {
+  if (defaultValue === undefined) return 'required';
+  return typeof defaultValue === 'number' && kind === 'number'
+    ? formatQuantity(defaultValue, unitOf(name))
+    : String(defaultValue) || '-';
 }
 
 function capitalize(text: string): string {
@@ -35,20 +35,20 @@ function capitalize(text: string): string {
 }
 
 /** The allowed range of a number, or '' for other kinds. */
-function rangeOf(name: string, { min, max }: SettingDeclaration): string {
+function formatRange(name: string, { min, max }: SettingDeclaration): string {
   if (min === undefined || max === undefined) return '';
   return `${formatQuantity(min, unitOf(name))} to ${formatQuantity(max, unitOf(name))}`;
 }
 
-function list(): string {
+function renderReference(): string {
   const parts = new Set(ALL_SETTINGS.map(([, { part }]) => part));
   const sections = [...parts].map((part) => {
     const rows = ALL_SETTINGS.filter(([, setting]) => setting.part === part).map(([name, setting]) => {
       const cells = [
         `\`${name}\``,
         `\`${toFlagName(name)}\``,
-        standardOf(name, setting),
-        rangeOf(name, setting) || '-',
+        formatDefault(name, setting),
+        formatRange(name, setting) || '-',
       ];
       return `| ${cells.join(' | ')} | ${capitalize(setting.meaning)}. |`;
     });
@@ -58,19 +58,24 @@ function list(): string {
   return sections.join('\n\n');
 }
 
-function example(): string {
+function renderExample(): string {
   let part = '';
   const lines = ALL_SETTINGS.flatMap(([name, setting]) => {
     const heading = setting.part === part ? [] : ['', `# --- ${capitalize(setting.part)} ---`];
     part = setting.part;
-    const { default: standard, min, meaning } = setting;
-    const shown = (value: unknown) => (typeof value === 'number' ? formatQuantity(value, unitOf(name)) : String(value));
-    const range = min === undefined ? '' : ` Range: ${rangeOf(name, setting)}.`;
-    const value = FIRST[name] ?? shown(standard);
+    const { default: defaultValue, min, meaning } = setting;
+    const formatValue = (value: unknown) =>
+      typeof value === 'number' ? formatQuantity(value, unitOf(name)) : String(value);
+    const range = min === undefined ? '' : ` Range: ${formatRange(name, setting)}.`;
+    const value = EXAMPLE_VALUES[name] ?? formatValue(defaultValue);
     // What stands behind a # is as it would be without it.
-    return [...heading, `# ${capitalize(meaning)}.${range}`, `${name in FIRST ? '' : '#'}${name}: ${value}`.trimEnd()];
+    return [
+      ...heading,
+      `# ${capitalize(meaning)}.${range}`,
+      `${name in EXAMPLE_VALUES ? '' : '#'}${name}: ${value}`.trimEnd(),
+    ];
   });
-  const head = [
+  const header = [
     '# Settings for the first of three nodes on separate machines. Start it with `concord-node --config node.yaml`.',
     '# Settings that are commented out show their defaults.',
     `# Each setting is also a flag (${toFlagName('election_ms')}) and an environment variable (${toEnvVarName('election_ms')}).`,
@@ -79,22 +84,22 @@ function example(): string {
     "# Version of this file's format.",
     'version: 1',
   ];
-  return `${[...head, ...lines].join('\n')}\n`;
+  return `${[...header, ...lines].join('\n')}\n`;
 }
 
 describe('documentation of node settings', () => {
   it('lists every setting in node/docs/settings.md', () => {
-    const page = pageWith('node/docs/settings.md', 'settings', list());
-    expect(page).to.equal(withPart(page, 'settings', list()));
+    const page = readGeneratedPage('node/docs/settings.md', 'settings', renderReference());
+    expect(page).to.equal(replaceSection(page, 'settings', renderReference()));
   });
 
   it('has an up-to-date example file that a node accepts', () => {
-    const file = join(projectRoot(), EXAMPLE);
-    if (process.env['UPDATE'] === '1') writeFileSync(file, example());
-    expect(readFileSync(file, 'utf8')).to.equal(example());
-    expect(Object.keys(parse(example()))).to.deep.equal([
+    const file = join(projectRoot(), EXAMPLE_PATH);
+    if (process.env['UPDATE'] === '1') writeFileSync(file, renderExample());
+    expect(readFileSync(file, 'utf8')).to.equal(renderExample());
+    expect(Object.keys(parse(renderExample()))).to.deep.equal([
       'version',
-      ...Object.keys(SETTINGS).filter((name) => name in FIRST),
+      ...Object.keys(SETTINGS).filter((name) => name in EXAMPLE_VALUES),
     ]);
     expect(readConfig(['--config', file], '1')).to.deep.include({ id: 'n1', listen: '10.0.0.11:7101', join: [] });
   });

@@ -15,7 +15,7 @@ import { renderUnit, type UnitOptions } from '../../node/setup/unit.js';
 import { formatJoinInstructions } from '../../protocol/client/invitation.js';
 import { SETTINGS } from '../../protocol/settings.js';
 
-const ANALYZE = '/usr/bin/systemd-analyze';
+const SYSTEMD_ANALYZE = '/usr/bin/systemd-analyze';
 
 describe('concord-node setup', () => {
   it("adds the cluster to the operator's list of clusters, and preserves existing entries and comments", () => {
@@ -81,10 +81,10 @@ describe('concord-node setup', () => {
       expect(() => checkUnused(data)).to.throw(/already contains log/);
     });
 
-    for (const proof of ['identity.json', 'identity.json.deleted', 'log/restore-in-progress'])
-      it(`deletes only the node's files if the directory contains ${proof}`, () => {
+    for (const markerFile of ['identity.json', 'identity.json.deleted', 'log/restore-in-progress'])
+      it(`deletes only the node's files if the directory contains ${markerFile}`, () => {
         for (const path of ['log/1', 'base.damaged-1/1', 'node.log', 'node.3.lock', 'notes.txt']) put(path);
-        put(proof, IDENTITY);
+        put(markerFile, IDENTITY);
         expect(isNodeDirectory(data, false)).to.equal(true);
         clearData(data);
         expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
@@ -106,8 +106,8 @@ describe('concord-node setup', () => {
 });
 
 describe('the systemd unit', () => {
-  const plain: UnitOptions = { program: ['/usr/bin/node', '/opt/main.js'], user: 'concord', writable: ['/data'] };
-  const linesOf = (options: Partial<UnitOptions>) => renderUnit({ ...plain, ...options }).split('\n');
+  const baseOptions: UnitOptions = { program: ['/usr/bin/node', '/opt/main.js'], user: 'concord', writable: ['/data'] };
+  const linesOf = (options: Partial<UnitOptions>) => renderUnit({ ...baseOptions, ...options }).split('\n');
 
   it("always restarts the node, except after a configuration error or the node's removal", () => {
     expect(linesOf({})).to.include.members([
@@ -138,15 +138,15 @@ describe('the systemd unit', () => {
     expect(linesOf({ hasPrivilegedPort: true })).to.include('AmbientCapabilities=CAP_NET_BIND_SERVICE');
   });
 
-  if (existsSync(ANALYZE))
+  if (existsSync(SYSTEMD_ANALYZE))
     it('passes systemd-analyze with an exposure score of at most 3, even with every restriction relaxed', function () {
-      const folder = mkdtempSync(join(tmpdir(), 'concord-unit-'));
-      const unit = join(folder, 'concord-node.service');
+      const directory = mkdtempSync(join(tmpdir(), 'concord-unit-'));
+      const unit = join(directory, 'concord-node.service');
       const program = [process.execPath, '/home/my tools/main.js'];
-      writeFileSync(unit, renderUnit({ ...plain, program, writable: ['/tmp/my data'], hasPrivilegedPort: true }));
-      const analyze = (...words: string[]) => spawnSync(ANALYZE, [...words, unit], { encoding: 'utf8' });
+      writeFileSync(unit, renderUnit({ ...baseOptions, program, writable: ['/tmp/my data'], hasPrivilegedPort: true }));
+      const analyze = (...args: string[]) => spawnSync(SYSTEMD_ANALYZE, [...args, unit], { encoding: 'utf8' });
       const [verified, scored] = [analyze('verify'), analyze('security', '--offline=true', '--threshold=30')];
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
       expect({ status: verified.status, stderr: verified.stderr }).to.deep.equal({ status: 0, stderr: '' });
       // systemd has --offline since version 250.
       if (/unrecognized option/.test(scored.stderr)) this.skip();

@@ -25,7 +25,7 @@ describe('mapping of names to shards', () => {
       expect(hashedPart(name), name).to.equal(hashed);
       expect(hashName(name), name).to.equal(hash);
       expect(
-        [32, 64, 7].map((all) => shardOf(name, all)),
+        [32, 64, 7].map((shardCount) => shardOf(name, shardCount)),
         name,
       ).to.deep.equal(shards);
     }

@@ -3,13 +3,13 @@ import { expect } from 'chai';
 import { FairScheduler, UserShare } from '../../node/network/sharing.js';
 
 /** Most requests that one of several users has under way. */
-const MOST = 64;
+const IN_FLIGHT_MAX = 64;
 
 describe('fair scheduling of requests among users', () => {
   let now: number;
   let greedy: UserShare;
   let modest: UserShare;
-  let begun: number;
+  let started: number;
   let timers: { readonly at: number; readonly task: () => void }[];
 
   beforeEach(() => {
@@ -19,19 +19,19 @@ describe('fair scheduling of requests among users', () => {
       timers.push({ at: now + delay_ms, task });
       return { cancel() {} };
     };
-    const sharing = new FairScheduler({ now: () => now, after, defer: (task) => task() });
-    greedy = new UserShare(sharing);
-    modest = new UserShare(sharing);
-    begun = 0;
+    const scheduler = new FairScheduler({ now: () => now, after, defer: (task) => task() });
+    greedy = new UserShare(scheduler);
+    modest = new UserShare(scheduler);
+    started = 0;
   });
 
-  function ask(count: number, bytes = 0): void {
+  function submit(count: number, bytes = 0): void {
     for (let i = 0; i < count; i++)
-      if (greedy.tryAcquire(bytes)) begun++;
-      else greedy.enqueue(bytes, () => ++begun > 0);
+      if (greedy.tryAcquire(bytes)) started++;
+      else greedy.enqueue(bytes, () => ++started > 0);
   }
 
-  function pass(ms: number): void {
+  function advance(ms: number): void {
     for (const end = now + ms; now < end; ) {
       now++;
       for (const timer of timers.splice(0))
@@ -41,41 +41,41 @@ describe('fair scheduling of requests among users', () => {
   }
 
   it('does not limit the only active user', () => {
-    ask(5000, 10_000);
-    expect(begun).to.equal(5000);
+    submit(5000, 10_000);
+    expect(started).to.equal(5000);
   });
 
   it('limits a user while another user has a request in flight, however long that request takes', () => {
     expect(modest.tryAcquire(0)).to.equal(true);
     now += 60_000;
-    ask(5000);
-    expect(begun).to.equal(MOST);
+    submit(5000);
+    expect(started).to.equal(IN_FLIGHT_MAX);
     greedy.release(10, 0);
-    expect(begun).to.equal(MOST + 10);
+    expect(started).to.equal(IN_FLIGHT_MAX + 10);
   });
 
   it('limits a user while another user was recently active', () => {
     modest.tryAcquire(0);
     modest.release(1, 0);
     now += 50;
-    ask(100);
-    expect(begun).to.equal(MOST);
+    submit(100);
+    expect(started).to.equal(IN_FLIGHT_MAX);
     now += 100;
     greedy.release(1, 0);
-    expect(begun, 'alone again').to.equal(100);
+    expect(started, 'alone again').to.equal(100);
   });
 
   it('limits the bytes in flight, and runs an oversized request on its own', () => {
     modest.tryAcquire(0);
-    ask(3, 300_000);
-    expect(begun).to.equal(1);
+    submit(3, 300_000);
+    expect(started).to.equal(1);
     greedy.release(1, 300_000);
-    expect(begun).to.equal(2);
+    expect(started).to.equal(2);
   });
 
   it("starts a user's requests in FIFO order, even if a later request would fit", () => {
     modest.tryAcquire(0);
-    ask(MOST);
+    submit(IN_FLIGHT_MAX);
     const order: string[] = [];
     greedy.enqueue(0, () => order.push('first') > 0);
     greedy.release(1, 0);
@@ -87,45 +87,45 @@ describe('fair scheduling of requests among users', () => {
 
   it('reserves no capacity for cancelled requests', () => {
     modest.tryAcquire(0);
-    ask(MOST);
+    submit(IN_FLIGHT_MAX);
     for (let i = 0; i < 10; i++) greedy.enqueue(0, () => false);
-    ask(1);
+    submit(1);
     greedy.release(1, 0);
-    expect(begun).to.equal(MOST + 1);
+    expect(started).to.equal(IN_FLIGHT_MAX + 1);
   });
 
   it("starts a request after a short delay even if the user's large request in flight never ends", () => {
     modest.tryAcquire(0);
-    ask(1, 1_000_000);
-    ask(1);
-    expect(begun).to.equal(1);
-    pass(60);
-    expect(begun).to.equal(2);
+    submit(1, 1_000_000);
+    submit(1);
+    expect(started).to.equal(1);
+    advance(60);
+    expect(started).to.equal(2);
   });
 
   it('does not delay a user with a light load because of their own stalled requests', () => {
     modest.tryAcquire(0);
     for (let i = 1; i <= 1000; i++) {
-      pass(1);
-      ask(1);
-      expect(begun).to.equal(i);
+      advance(1);
+      submit(1);
+      expect(started).to.equal(i);
     }
   });
 
   it("grants only the guaranteed rate while none of the user's requests ends", () => {
     modest.tryAcquire(0);
-    ask(5000);
-    pass(100);
-    expect(begun).to.equal(11 * MOST);
+    submit(5000);
+    advance(100);
+    expect(started).to.equal(11 * IN_FLIGHT_MAX);
   });
 
   it("grants nothing extra while the user's requests end faster than the guaranteed rate", () => {
     modest.tryAcquire(0);
-    ask(50_000);
+    submit(50_000);
     for (let i = 0; i < 100; i++) {
-      pass(1);
-      greedy.release(MOST / 2, 0);
+      advance(1);
+      greedy.release(IN_FLIGHT_MAX / 2, 0);
     }
-    expect(begun).to.equal(MOST + (100 * MOST) / 2);
+    expect(started).to.equal(IN_FLIGHT_MAX + (100 * IN_FLIGHT_MAX) / 2);
   });
 });

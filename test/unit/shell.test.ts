@@ -6,48 +6,48 @@ import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../tui/opti
 import { runProgram, toExecLines } from '../../tui/shell/program.js';
 import { WITH_LOCK_DEFAULTS } from '../../tui/with-lock/options.js';
 
-interface Done {
+interface Invocation {
   readonly action: string;
   readonly lines: readonly string[];
   readonly options: GlobalOptions;
 }
 
 /** What was said about words that were wrong. */
-let complaints = '';
+let errorOutput = '';
 
 /** What the words of a shell come to. */
-async function concord(...words: string[]): Promise<Done> {
-  const done: Done[] = [];
-  const act =
+async function concord(...args: string[]): Promise<Invocation> {
+  const invocations: Invocation[] = [];
+  const stubAction =
     (action: string) =>
-    async (...given: [GlobalOptions] | [readonly string[], GlobalOptions]): Promise<number> => {
-      const options = given.at(-1) as GlobalOptions;
-      done.push({ action, lines: given.length === 2 ? given[0] : [], options });
+    async (...actionArgs: [GlobalOptions] | [readonly string[], GlobalOptions]): Promise<number> => {
+      const options = actionArgs.at(-1) as GlobalOptions;
+      invocations.push({ action, lines: actionArgs.length === 2 ? actionArgs[0] : [], options });
       return 7;
     };
   const actions = {
-    interact: act('interact'),
-    run: act('run'),
-    up: act('up'),
-    down: act('down'),
-    invite: act('invite'),
-    createCerts: (folder: string, options: GlobalOptions) => act('certs')([folder], options),
-    renewCerts: act('renew'),
-    doctor: act('doctor'),
-    dashboard: act('dashboard'),
-    bench: (kind: string, options: GlobalOptions) => act('bench')([kind], options),
-    batch: act('batch'),
-    drill: (files: readonly string[], options: GlobalOptions) => act('drill')(files, options),
-    replay: (file: string, options: GlobalOptions) => act('replay')([file], options),
+    interact: stubAction('interact'),
+    run: stubAction('run'),
+    up: stubAction('up'),
+    down: stubAction('down'),
+    invite: stubAction('invite'),
+    createCerts: (directory: string, options: GlobalOptions) => stubAction('certs')([directory], options),
+    renewCerts: stubAction('renew'),
+    doctor: stubAction('doctor'),
+    dashboard: stubAction('dashboard'),
+    bench: (kind: string, options: GlobalOptions) => stubAction('bench')([kind], options),
+    batch: stubAction('batch'),
+    drill: (files: readonly string[], options: GlobalOptions) => stubAction('drill')(files, options),
+    replay: (file: string, options: GlobalOptions) => stubAction('replay')([file], options),
     withLock: (lock: string, program: readonly string[], options: GlobalOptions) =>
-      act('with-lock')([lock, ...program], options),
+      stubAction('with-lock')([lock, ...program], options),
   };
-  const complain = (text: string) => {
-    complaints += text;
+  const writeError = (text: string) => {
+    errorOutput += text;
   };
-  expect(await runProgram(words, () => '1.2.3', actions, complain)).to.equal(7);
-  expect(done).to.have.length(1);
-  return done[0] as Done;
+  expect(await runProgram(args, () => '1.2.3', actions, writeError)).to.equal(7);
+  expect(invocations).to.have.length(1);
+  return invocations[0] as Invocation;
 }
 
 describe('concord command line', () => {
@@ -73,7 +73,7 @@ describe('concord command line', () => {
   });
 
   it('parses the fault injection options --faults and --faults-hold-writes', async () => {
-    const faults = async (...words: string[]) => faultModeOf((await concord(...words)).options);
+    const faults = async (...args: string[]) => faultModeOf((await concord(...args)).options);
     expect(await faults()).to.equal(undefined);
     expect(await faults('--faults')).to.equal('on');
     expect(await faults('up', '--faults')).to.equal('on');
@@ -102,8 +102,8 @@ describe('concord command line', () => {
   });
 
   it('passes values to the command parser unchanged', async () => {
-    const value = async (...words: string[]) => {
-      const { lines } = await concord('enqueue', ...words);
+    const value = async (...args: string[]) => {
+      const { lines } = await concord('enqueue', ...args);
       return (parseCommand(lines[0] ?? '').arguments as { x: unknown }).x;
     };
     expect(await value('-5')).to.equal(-5);
@@ -156,8 +156,8 @@ describe('concord command line', () => {
     ];
     const { action, lines, options } = await concord(...queue);
     expect([action, lines]).to.deep.equal(['bench', ['queue']]);
-    const own = { inFlight: [1, 64], clients: 2, profile: true, slowDisk: 2, queues: 16 };
-    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, ...own });
+    const benchOptions = { inFlight: [1, 64], clients: 2, profile: true, slowDisk: 2, queues: 16 };
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, ...benchOptions });
     expect((await concord('bench', 'failover', '--trials', '3')).options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       trials: 3,
@@ -206,8 +206,8 @@ describe('concord command line', () => {
   });
 
   it('accepts a lock, options, and a program with its own flags for `with-lock`', async () => {
-    const words = ['with-lock', 'build', '--wait', '5s', '--mode', 's', '--', 'make', '-j2', '--', '--json'];
-    const { action, lines, options } = await concord('--connect', 'a:1', ...words);
+    const args = ['with-lock', 'build', '--wait', '5s', '--mode', 's', '--', 'make', '-j2', '--', '--json'];
+    const { action, lines, options } = await concord('--connect', 'a:1', ...args);
     expect([action, lines]).to.deep.equal(['with-lock', ['build', 'make', '-j2', '--', '--json']]);
     expect(options).to.deep.equal({
       ...DEFAULT_OPTIONS,
@@ -219,7 +219,7 @@ describe('concord command line', () => {
   });
 
   it('fails with exit code 1 and an error message for invalid options or arguments', async () => {
-    for (const words of [
+    for (const args of [
       ['--nonsense'],
       ['--connect', 'nowhere'],
       ['--timeout', '5'],
@@ -251,10 +251,10 @@ describe('concord command line', () => {
       ['run', 'a.yaml', '--set', '5=n'],
       ['run', 'a.yaml', '--set', 'n=hex:0'],
     ]) {
-      const error = await concord(...words).catch((caught: unknown) => caught);
-      expect(error, words.join(' ')).to.be.instanceOf(CommanderError).and.have.property('exitCode', 1);
+      const error = await concord(...args).catch((caught: unknown) => caught);
+      expect(error, args.join(' ')).to.be.instanceOf(CommanderError).and.have.property('exitCode', 1);
     }
-    expect(complaints)
+    expect(errorOutput)
       .to.contain("unknown option '--nonsense'")
       .and.contain('"nowhere" is neither a host:port address');
   });

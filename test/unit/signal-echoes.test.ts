@@ -5,12 +5,12 @@ import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
 import { onInterrupt } from '../../tui/plain/line-mode.js';
 
 describe('interrupt signal handler', () => {
-  let heard = 0;
+  let interrupts = 0;
   let stop = () => {};
 
   beforeEach(() => {
-    heard = 0;
-    stop = onInterrupt(() => heard++);
+    interrupts = 0;
+    stop = onInterrupt(() => interrupts++);
   });
   afterEach(() => stop());
 
@@ -18,20 +18,20 @@ describe('interrupt signal handler', () => {
     process.emit('SIGTERM', 'SIGTERM');
     await sleep(20);
     process.emit('SIGTERM', 'SIGTERM');
-    expect(heard).to.equal(1);
+    expect(interrupts).to.equal(1);
     await sleep(SIGNAL_DEBOUNCE_MS + 50);
     process.emit('SIGTERM', 'SIGTERM');
-    expect(heard, 'a later signal is a second interrupt').to.equal(2);
+    expect(interrupts, 'a later signal is a second interrupt').to.equal(2);
   });
 
   it('counts one interrupt if the event loop is blocked between two duplicate signals', async () => {
     // What a timer starts does not see what has come meanwhile: the event loop has to look for it first.
-    const untilHeard = new Promise((resolve) => process.once('SIGTERM', () => setTimeout(resolve, 0)));
+    const firstSignal = new Promise((resolve) => process.once('SIGTERM', () => setTimeout(resolve, 0)));
     process.kill(process.pid, 'SIGTERM');
-    await untilHeard;
+    await firstSignal;
     process.kill(process.pid, 'SIGTERM');
     for (const end = performance.now() + 2 * SIGNAL_DEBOUNCE_MS; performance.now() < end; );
     await sleep(50);
-    expect(heard).to.equal(1);
+    expect(interrupts).to.equal(1);
   });
 });

@@ -9,49 +9,49 @@ import { Loopback } from './loopback.js';
 
 describe('idle timeout of client connections', () => {
   /** Whether such a client is still there after so many minutes, one of which it may speak in. */
-  function isLeft(minutes: number, login: boolean, speaks = -1): boolean {
-    const world = new Loopback();
-    const clients = new ClientRegistry(world.scheduler);
-    const silence = new IdleTimeout(world.scheduler, () => clients.all());
+  function isStillConnected(minutes: number, login: boolean, pingMinute = -1): boolean {
+    const loopback = new Loopback();
+    const clients = new ClientRegistry(loopback.scheduler);
+    const idleTimeout = new IdleTimeout(loopback.scheduler, () => clients.all());
     const handlers = {
       onReady(connection: Parameters<ClientRegistry['add']>[0]) {
         clients.add(connection, 'silent', login ? { user: 'ann', hash: Buffer.alloc(32) } : null);
-        silence.start();
+        idleTimeout.start();
       },
       onMessage() {},
       onClose() {},
     };
-    world.network.listen(
+    loopback.network.listen(
       ADDRESS,
-      (socket) => accept(socket, world.scheduler, { authorize: () => welcome() }, handlers),
+      (socket) => accept(socket, loopback.scheduler, { authorize: () => welcome() }, handlers),
       () => {},
     );
     let reason = '';
-    const far = dial(world, ADDRESS, hello(), {
+    const clientConnection = dial(loopback, ADDRESS, hello(), {
       onReady() {},
       onMessage() {},
       onClose(_, { error }) {
         reason = error?.code ?? 'closed';
       },
     });
-    world.settle();
+    loopback.settle();
     for (let minute = 0; minute < minutes; minute++) {
-      if (minute === speaks) far.send({ kind: 'ping', correlation: 1 });
-      world.pass(60_000);
+      if (minute === pingMinute) clientConnection.send({ kind: 'ping', correlation: 1 });
+      loopback.advance(60_000);
     }
-    silence.stop();
+    idleTimeout.stop();
     if (reason !== '') expect(reason).to.equal('SILENT');
     return reason === '';
   }
-  const most = LIMITS.silence_ms_max / 60_000;
+  const timeoutMinutes = LIMITS.silence_ms_max / 60_000;
 
   it('disconnects an authenticated client after ten idle minutes, but not one that pings', () => {
-    expect(isLeft(most - 1, true)).to.equal(true);
-    expect(isLeft(most + 2, true)).to.equal(false);
-    expect(isLeft(most + 2, true, 5)).to.equal(true);
+    expect(isStillConnected(timeoutMinutes - 1, true)).to.equal(true);
+    expect(isStillConnected(timeoutMinutes + 2, true)).to.equal(false);
+    expect(isStillConnected(timeoutMinutes + 2, true, 5)).to.equal(true);
   });
 
   it('keeps an idle client connected if authentication is disabled', () => {
-    expect(isLeft(2 * most, false)).to.equal(true);
+    expect(isStillConnected(2 * timeoutMinutes, false)).to.equal(true);
   });
 });

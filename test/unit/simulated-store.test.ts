@@ -4,26 +4,26 @@ import type { StateStore } from '../../node/world/state-store.js';
 import type { Callback } from '../../node/world/world.js';
 import { DiskFaults } from '../simulation/faults.js';
 import { SimulatedStateStores } from '../simulation/state-stores.js';
-import { call } from './files-compliance.js';
-import { pack, storeCompliance } from './store-compliance.js';
-import { seeded, VirtualTime } from './virtual-time.js';
+import { toPromise } from './files-compliance.js';
+import { describeStoreContract, packRows } from './store-compliance.js';
+import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
-storeCompliance('simulated', () => {
+describeStoreContract('simulated', () => {
   const time = new VirtualTime();
   const faults = new DiskFaults();
-  const stores = new SimulatedStateStores({ scheduler: time, random: seeded(1), faults });
+  const stores = new SimulatedStateStores({ scheduler: time, random: xorshiftRandom(1), faults });
   return {
     stores: stores.mount(),
-    folder: '/base',
-    call: (make) => {
-      const over = call(make);
+    directory: '/base',
+    call: (start) => {
+      const result = toPromise(start);
       time.pass(10_000);
-      return over;
+      return result;
     },
-    rot: async () => {
-      stores.corruptRow('/base', seeded(1));
+    corruptRow: async () => {
+      stores.corruptRow('/base', xorshiftRandom(1));
     },
-    sabotage: () => faults.fail({ operation: 'sync', path: '/base', code: 'EIO' }),
+    failCommit: () => faults.fail({ operation: 'sync', path: '/base', code: 'EIO' }),
   };
 });
 
@@ -33,26 +33,26 @@ describe('simulated state store', () => {
   let stores: SimulatedStateStores;
   let store: StateStore;
 
-  function now<T>(make: (done: Callback<T>) => void): T | string | undefined {
+  function runToCompletion<T>(start: (done: Callback<T>) => void): T | string | undefined {
     let outcome: T | string | undefined = 'no response';
-    make((error, value) => {
+    start((error, value) => {
       outcome = error ? error.code : value;
     });
     time.pass(1_000);
     return outcome;
   }
   function open(): StateStore {
-    const opened = now<StateStore | null>((done) => stores.mount().open('/base', done));
+    const opened = runToCompletion<StateStore | null>((done) => stores.mount().open('/base', done));
     if (typeof opened !== 'object' || opened === null) throw new Error(`open: ${opened}`);
     return opened;
   }
   function begin(value: string, bytes = 0) {
     const write = store.begin();
-    write.add(1, pack([['a', value + ' '.repeat(bytes)]]));
+    write.add(1, packRows([['a', value + ' '.repeat(bytes)]]));
     return (done: Callback) => write.commit({ group: 'g', bytes: Buffer.from(value) }, done);
   }
-  const put = (value: string) => now<void>(begin(value));
-  const shown = () =>
+  const put = (value: string) => runToCompletion<void>(begin(value));
+  const visibleValues = () =>
     [store.get(1, Buffer.from('a')), store.allMetadata().get('g')].map((bytes) => bytes?.toString().trim());
   /** Lets a commit go on until it is written and not flushed. */
   const write = (value: string) => {
@@ -65,16 +65,16 @@ describe('simulated state store', () => {
   beforeEach(() => {
     time = new VirtualTime();
     faults = new DiskFaults();
-    stores = new SimulatedStateStores({ scheduler: time, random: seeded(1), faults });
+    stores = new SimulatedStateStores({ scheduler: time, random: xorshiftRandom(1), faults });
     store = open();
   });
 
   it('keeps flushed data after a process kill and a power failure', () => {
     put('1');
     stores.kill();
-    stores.crash({ random: seeded(1), fate: 'lost' });
+    stores.crash({ random: xorshiftRandom(1), fate: 'lost' });
     store = open();
-    expect(shown()).to.deep.equal(['1', '1']);
+    expect(visibleValues()).to.deep.equal(['1', '1']);
   });
 
   it('loses an unwritten transaction when the process dies', () => {
@@ -82,30 +82,30 @@ describe('simulated state store', () => {
     begin('2')(() => {});
     stores.kill();
     store = open();
-    expect(shown()).to.deep.equal(['1', '1']);
+    expect(visibleValues()).to.deep.equal(['1', '1']);
   });
 
   it('either loses or keeps a written but unflushed transaction after a power failure', () => {
-    for (const [fate, left] of [
+    for (const [fate, expected] of [
       ['lost', '1'],
       ['kept', '2'],
     ] as const) {
       put('1');
       write('2');
-      expect(shown()).to.deep.equal(['1', '1']);
-      stores.crash({ random: seeded(1), fate });
+      expect(visibleValues()).to.deep.equal(['1', '1']);
+      stores.crash({ random: xorshiftRandom(1), fate });
       store = open();
-      expect(shown()).to.deep.equal([left, left]);
+      expect(visibleValues()).to.deep.equal([expected, expected]);
     }
-    const met = new Set<string | undefined>();
+    const observed = new Set<string | undefined>();
     for (let seed = 0; seed < 20; seed++) {
       put('1');
       write('2');
-      stores.crash({ random: seeded(seed) });
+      stores.crash({ random: xorshiftRandom(seed) });
       store = open();
-      met.add(shown()[0]);
+      observed.add(visibleValues()[0]);
     }
-    expect([...met].sort()).to.deep.equal(['1', '2']);
+    expect([...observed].sort()).to.deep.equal(['1', '2']);
   });
 
   it("makes a dead process's written transaction durable before exposing it", () => {
@@ -113,30 +113,30 @@ describe('simulated state store', () => {
     write('2');
     stores.kill();
     store = open();
-    expect(shown()).to.deep.equal(['2', '2']);
-    stores.crash({ random: seeded(1), fate: 'lost' });
+    expect(visibleValues()).to.deep.equal(['2', '2']);
+    stores.crash({ random: xorshiftRandom(1), fate: 'lost' });
     store = open();
-    expect(shown()).to.deep.equal(['2', '2']);
+    expect(visibleValues()).to.deep.equal(['2', '2']);
   });
 
   it('calls no callbacks of a dead process', () => {
-    let answered = false;
+    let wasCalled = false;
     begin('1')(() => {
-      answered = true;
+      wasCalled = true;
     });
     stores.kill();
     time.pass(1_000);
-    expect(answered).to.equal(false);
+    expect(wasCalled).to.equal(false);
     expect(put('ghost')).to.equal('no response');
     store = open();
-    expect(shown()).to.deep.equal([undefined, undefined]);
+    expect(visibleValues()).to.deep.equal([undefined, undefined]);
   });
 
   it('rejects further commits after an I/O error, and keeps its earlier data', () => {
     put('1');
     faults.fail({ operation: 'sync', path: '/base', code: 'EIO' });
     expect([put('2'), put('3')]).to.deep.equal(['EIO', 'EIO']);
-    expect(shown()).to.deep.equal(['1', '1']);
+    expect(visibleValues()).to.deep.equal(['1', '1']);
   });
 
   it('waits while the disk is full, and resumes automatically when space is available', () => {
@@ -145,10 +145,10 @@ describe('simulated state store', () => {
     const outcome: unknown[] = [];
     begin('2', 1_000)((error) => outcome.push(error));
     time.pass(5_000);
-    expect([store.isDiskFull, outcome, shown()]).to.deep.equal([true, [], ['1', '1']]);
+    expect([store.isDiskFull, outcome, visibleValues()]).to.deep.equal([true, [], ['1', '1']]);
     faults.setFreeSpace(10_000);
     time.pass(1_000);
-    expect([store.isDiskFull, outcome, shown()]).to.deep.equal([false, [null], ['2', '2']]);
+    expect([store.isDiskFull, outcome, visibleValues()]).to.deep.equal([false, [null], ['2', '2']]);
     expect(faults.free_bytes).to.be.lessThan(10_000);
   });
 
@@ -172,29 +172,29 @@ describe('simulated state store', () => {
   });
 
   it('detaches the buffers that the caller passes to a write', () => {
-    const packed = pack([['a', '1']]);
+    const packed = packRows([['a', '1']]);
     store.begin().add(1, packed);
     expect(packed.length).to.equal(0);
   });
 
   it('keeps some rows if a power failure interrupts the drop of a key space', () => {
     const write = store.begin();
-    write.add(1, pack(Array.from({ length: 100 }, (_, i) => [`${i}`, 'x'] as const)));
-    now<void>((done) => write.commit(null, done));
+    write.add(1, packRows(Array.from({ length: 100 }, (_, i) => [`${i}`, 'x'] as const)));
+    runToCompletion<void>((done) => write.commit(null, done));
     store.drop(1, () => {});
     time.pass(150);
-    stores.crash({ random: seeded(1) });
+    stores.crash({ random: xorshiftRandom(1) });
     store = open();
     expect(store.spaces()).to.deep.equal([1]);
     expect(store.read(1, null).next(10_000).length).to.be.within(1, 99);
-    now<void>((done) => store.drop(1, done));
+    runToCompletion<void>((done) => store.drop(1, done));
     stores.kill();
     expect(open().spaces()).to.deep.equal([]);
   });
 
   it('completes commits at identical times for the same random seed', () => {
     const run = () => {
-      stores = new SimulatedStateStores({ scheduler: time, random: seeded(7), faults });
+      stores = new SimulatedStateStores({ scheduler: time, random: xorshiftRandom(7), faults });
       const times: number[] = [];
       store = open();
       const start = time.now();

@@ -50,9 +50,11 @@ describe('latency breakdown of a slow command', () => {
       ['n3', null, null],
     ],
   };
-  const whole = { arrivedAt: 1000, respondedAt: 1203 };
-  const waits = (trip: number) =>
-    longestWaits('n1', whole, times, () => trip).map(({ what, where, who, ms }) => `${what} ${where} ${who} ${ms}`);
+  const request = { arrivedAt: 1000, respondedAt: 1203 };
+  const waits = (roundTrip_ms: number) =>
+    longestWaits('n1', request, times, () => roundTrip_ms).map(
+      ({ what, where, who, ms }) => `${what} ${where} ${who} ${ms}`,
+    );
 
   it('blames the disk of the member that completed the quorum if its heartbeat round trip is fast', () => {
     expect(waits(1)).to.deep.equal(['disk n2  199', 'work n1  3', 'way n1 n2 1']);
@@ -64,8 +66,8 @@ describe('latency breakdown of a slow command', () => {
   });
 
   it("blames the leader if the entry's timings are no longer known", () => {
-    const forgotten = { appended: null, saved: null, committed: null, members: [] };
-    expect(longestWaits('n1', whole, forgotten, () => 0)).to.deep.equal([
+    const unknownTimes = { appended: null, saved: null, committed: null, members: [] };
+    expect(longestWaits('n1', request, unknownTimes, () => 0)).to.deep.equal([
       { what: 'work', where: 'n1', who: '', ms: 203 },
     ]);
   });

@@ -8,14 +8,14 @@ import type { RowReader, StoredRow } from '../../node/world/state-store.js';
 const CHUNK_BYTES = 128 << 10;
 
 /** Gives rows as a state store does: up to the one that reaches the bytes asked for. */
-function readerOf(rows: readonly StoredRow[]): RowReader & { closed: number } {
-  let at = 0;
+function createReader(rows: readonly StoredRow[]): RowReader & { closed: number } {
+  let position = 0;
   return {
     closed: 0,
     next(bytes_max) {
       const found: StoredRow[] = [];
-      for (let bytes = 0; at < rows.length && bytes < bytes_max; at++) {
-        const row = rows[at] as StoredRow;
+      for (let bytes = 0; position < rows.length && bytes < bytes_max; position++) {
+        const row = rows[position] as StoredRow;
         found.push(row);
         bytes += row.key.length + row.value.length;
       }
@@ -28,8 +28,8 @@ function readerOf(rows: readonly StoredRow[]): RowReader & { closed: number } {
 }
 
 /** What comes out at the other end. */
-function sent(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: number[]; complete: boolean } {
-  const chunks = new SnapshotChunker(readerOf(rows));
+function roundTrip(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: number[]; complete: boolean } {
+  const chunks = new SnapshotChunker(createReader(rows));
   const joiner = new RowAssembler();
   const received: StoredRow[] = [];
   const sizes: number[] = [];
@@ -44,9 +44,12 @@ describe('snapshot chunking', () => {
   it('reassembles rows of any size unchanged', () => {
     const lengths = fc.array(fc.oneof(fc.nat(40), fc.nat(3 * CHUNK_BYTES)), { maxLength: 40 });
     fc.assert(
-      fc.property(lengths, (all) => {
-        const rows = all.map((length, i) => ({ key: Buffer.from(`row ${i}`), value: Buffer.alloc(length, i) }));
-        const { received, sizes, complete } = sent(rows);
+      fc.property(lengths, (valueLengths) => {
+        const rows = valueLengths.map((length, i) => ({
+          key: Buffer.from(`row ${i}`),
+          value: Buffer.alloc(length, i),
+        }));
+        const { received, sizes, complete } = roundTrip(rows);
         expect(received.length).to.equal(rows.length);
         expect(
           received.every(
@@ -63,11 +66,11 @@ describe('snapshot chunking', () => {
 
   it('packs small rows into one chunk', () => {
     const rows = Array.from({ length: 1000 }, (_, i) => ({ key: Buffer.from(`${i}`), value: Buffer.alloc(100) }));
-    expect(sent(rows).sizes.length).to.equal(1);
+    expect(roundTrip(rows).sizes.length).to.equal(1);
   });
 
   it('reports incomplete data while the end of a row is missing', () => {
-    const chunks = new SnapshotChunker(readerOf([{ key: Buffer.from('k'), value: Buffer.alloc(2 * CHUNK_BYTES) }]));
+    const chunks = new SnapshotChunker(createReader([{ key: Buffer.from('k'), value: Buffer.alloc(2 * CHUNK_BYTES) }]));
     const joiner = new RowAssembler();
     expect(joiner.isAtRowBoundary).to.equal(true);
     expect(joiner.add(chunks.next() ?? Buffer.alloc(0)).length).to.equal(0);
@@ -75,7 +78,7 @@ describe('snapshot chunking', () => {
   });
 
   it('ends when the reader is exhausted, and closes the reader once', () => {
-    const reader = readerOf([]);
+    const reader = createReader([]);
     const chunks = new SnapshotChunker(reader);
     expect(chunks.next()).to.equal(null);
     chunks.close();

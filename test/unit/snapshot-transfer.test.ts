@@ -10,9 +10,9 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 const ROW_BYTES = 100_000;
 const ROWS = 5;
 /** Longer than anybody may be silent who is asked again and again, ms. */
-const LONG_MS = 40_000;
+const PAST_TIMEOUT_MS = 40_000;
 /** Longer than anybody may be silent who is not asked, ms. */
-const WHILE_MS = 5000;
+const PAST_PROBE_MS = 5000;
 
 /** A state store with some rows, which remembers into which spaces were written and which were dropped. */
 class FakeStore {
@@ -43,8 +43,8 @@ class FakeStore {
 describe('snapshot transfer', () => {
   let now: number;
   let term: number;
-  let outcome: string[];
-  let receiving: FakeStore;
+  let events: string[];
+  let receiverStore: FakeStore;
   let sender: SnapshotSender;
   let receiver: SnapshotReceiver;
   /** What was sent and has not been delivered. */
@@ -53,14 +53,14 @@ describe('snapshot transfer', () => {
 
   function newSender(): SnapshotSender {
     const configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] };
-    const head = { space: 1, index: 9, term: 1, time: 0, configuration, rows: ROWS_VERSION.oldest };
+    const metadata = { space: 1, index: 9, term: 1, time: 0, configuration, rows: ROWS_VERSION.oldest };
     return new SnapshotSender(new FakeStore() as unknown as StateStore, {
       now: () => now,
       term: () => term,
-      checkpoint: () => head,
+      checkpoint: () => metadata,
       send: (_, message) => toReceiver.push(message),
-      onSent: (_, to, index) => outcome.push(`${to} has ${index}`),
-      onFailed: (_, to) => outcome.push(`${to} failed`),
+      onSent: (_, to, index) => events.push(`${to} has ${index}`),
+      onFailed: (_, to) => events.push(`${to} failed`),
       fatal: (error) => {
         throw error;
       },
@@ -70,13 +70,13 @@ describe('snapshot transfer', () => {
   beforeEach(() => {
     now = 0;
     term = 1;
-    outcome = [];
+    events = [];
     toReceiver = [];
     toSender = [];
-    receiving = new FakeStore();
+    receiverStore = new FakeStore();
     let space = 0;
     sender = newSender();
-    receiver = new SnapshotReceiver(receiving as unknown as StateStore, {
+    receiver = new SnapshotReceiver(receiverStore as unknown as StateStore, {
       now: () => now,
       send: (_, message) => toSender.push(message),
       acceptLeader: () => true,
@@ -84,9 +84,10 @@ describe('snapshot transfer', () => {
       wantsRebuild: () => false,
       canInstall: () => true,
       newSpace: () => ++space,
-      whenCheckpointIdle: (_, begins) => begins(),
-      onInstalled: (_, head, leaderTerm) => outcome.push(`installed ${head.index} of a leader of term ${leaderTerm}`),
-      onUnreadable: (_, from, { message }) => outcome.push(`that of ${from}: ${message}`),
+      whenCheckpointIdle: (_, start) => start(),
+      onInstalled: (_, metadata, leaderTerm) =>
+        events.push(`installed ${metadata.index} of a leader of term ${leaderTerm}`),
+      onUnreadable: (_, from, { message }) => events.push(`that of ${from}: ${message}`),
       fatal: (error) => {
         throw error;
       },
@@ -94,7 +95,7 @@ describe('snapshot transfer', () => {
   });
 
   /** Delivers what waits, but for what `lost` names, until nothing is left; then time passes and the sender looks again. */
-  function go(lost: (message: Message) => boolean = () => false): void {
+  function exchangeMessages(lost: (message: Message) => boolean = () => false): void {
     for (let i = 0; i < 100; i++) {
       for (const message of toReceiver.splice(0)) {
         if (lost(message)) continue;
@@ -110,33 +111,33 @@ describe('snapshot transfer', () => {
 
   it('installs the snapshot on the receiver', () => {
     sender.start('s0', 'n2');
-    go();
-    expect(outcome).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+    exchangeMessages();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
   });
 
   for (const kind of ['snapshot_offer', 'snapshot_rows', 'snapshot_ack'])
     it(`completes if the first ${kind} is lost, because the sender probes the receiver`, () => {
       let lost = false;
       sender.start('s0', 'n2');
-      go((message) => {
+      exchangeMessages((message) => {
         const first = !lost && message.kind === kind;
         lost ||= first;
         return first;
       });
-      now += WHILE_MS;
+      now += PAST_PROBE_MS;
       sender.onIterationEnd();
-      go();
-      expect(outcome).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
-      expect(new Set(receiving.written), 'into one space').to.deep.equal(new Set([1]));
+      exchangeMessages();
+      expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+      expect(new Set(receiverStore.written), 'into one space').to.deep.equal(new Set([1]));
     });
 
   it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
     sender.start('s0', 'n2');
-    go(() => true);
+    exchangeMessages(() => true);
     expect(sender.retainedIndex('s0')).to.equal(9);
-    now += LONG_MS;
+    now += PAST_TIMEOUT_MS;
     sender.onIterationEnd();
-    expect(outcome).to.deep.equal(['n2 failed']);
+    expect(events).to.deep.equal(['n2 failed']);
     expect(sender.retainedIndex('s0')).to.equal(Number.POSITIVE_INFINITY);
   });
 
@@ -149,33 +150,33 @@ describe('snapshot transfer', () => {
     for (const message of toReceiver.splice(0)) receiver.onRows('n1', message as MessageOf<'snapshot_rows'>);
     expect(toSender.length).to.be.above(1);
     toSender.reverse();
-    go();
-    expect(outcome.at(-1)).to.equal('n2 has 9');
-    expect(outcome).to.not.include('n2 failed');
+    exchangeMessages();
+    expect(events.at(-1)).to.equal('n2 has 9');
+    expect(events).to.not.include('n2 failed');
   });
 
   it('starts a new transfer if a restarted leader reuses the transfer ID in a later term', () => {
     sender.start('s0', 'n2');
-    go((message) => message.kind === 'snapshot_rows');
+    exchangeMessages((message) => message.kind === 'snapshot_rows');
     sender = newSender();
     term = 3;
     sender.start('s0', 'n2');
-    go();
-    expect(outcome).to.deep.equal(['installed 9 of a leader of term 3', 'n2 has 9']);
-    expect(receiving.dropped).to.deep.equal([1]);
+    exchangeMessages();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 3', 'n2 has 9']);
+    expect(receiverStore.dropped).to.deep.equal([1]);
   });
 
   it("fails if the receiver has lost the transfer's state, and succeeds when restarted", () => {
     sender.start('s0', 'n2');
     let rows = 0;
-    go((message) => message.kind === 'snapshot_rows' && ++rows > 2);
+    exchangeMessages((message) => message.kind === 'snapshot_rows' && ++rows > 2);
     receiver.close();
-    now += WHILE_MS;
+    now += PAST_PROBE_MS;
     sender.onIterationEnd();
-    go();
-    expect(outcome).to.deep.equal(['n2 failed']);
+    exchangeMessages();
+    expect(events).to.deep.equal(['n2 failed']);
     sender.start('s0', 'n2');
-    go();
-    expect(outcome.at(-1)).to.equal('n2 has 9');
+    exchangeMessages();
+    expect(events.at(-1)).to.equal('n2 has 9');
   });
 });

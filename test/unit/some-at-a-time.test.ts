@@ -7,31 +7,31 @@ describe('iteration with a concurrency limit', () => {
 
   it('does not overflow the stack if every task completes synchronously', () => {
     let sum = 0;
-    let ended = 0;
-    const add = (item: number, over: (error: null) => void) => {
+    let completions = 0;
+    const add = (item: number, done: (error: null) => void) => {
       sum += item;
-      over(null);
+      done(null);
     };
-    forEachLimited(items, 2, add, () => ended++);
-    expect([sum, ended]).to.deep.equal([4_999_950_000, 1]);
+    forEachLimited(items, 2, add, () => completions++);
+    expect([sum, completions]).to.deep.equal([4_999_950_000, 1]);
   });
 
   it('respects the limit, and starts no task after an error', () => {
-    const under: ((error: string | null) => void)[] = [];
-    const told: (string | null)[] = [];
+    const callbacks: ((error: string | null) => void)[] = [];
+    const results: (string | null)[] = [];
     forEachLimited(
       items,
       3,
-      (_, over: (error: string | null) => void) => under.push(over),
-      (error) => told.push(error),
+      (_, done: (error: string | null) => void) => callbacks.push(done),
+      (error) => results.push(error),
     );
-    expect(under.length).to.equal(3);
-    under[1]?.(null);
-    expect(under.length).to.equal(4);
-    under[0]?.('broken');
-    under[2]?.(null);
-    expect([under.length, told]).to.deep.equal([4, []]);
-    under[3]?.(null);
-    expect(told).to.deep.equal(['broken']);
+    expect(callbacks.length).to.equal(3);
+    callbacks[1]?.(null);
+    expect(callbacks.length).to.equal(4);
+    callbacks[0]?.('broken');
+    callbacks[2]?.(null);
+    expect([callbacks.length, results]).to.deep.equal([4, []]);
+    callbacks[3]?.(null);
+    expect(results).to.deep.equal(['broken']);
   });
 });

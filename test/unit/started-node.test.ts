@@ -5,7 +5,7 @@ import { type RequestHandlers, serveRequest } from '../../node/requests/requests
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { GroupsWorld, Listener } from './groups-world.js';
+import { GroupsFixture, RecordingClient } from './groups-world.js';
 
 describe('a node that has just started', () => {
   const READ: MessageOf<'chunk_read'> = {
@@ -24,37 +24,37 @@ describe('a node that has just started', () => {
   };
 
   /** What it answers to a request for files. */
-  function asked(message: typeof READ | typeof WRITE, unfit: ConcordError | null): unknown {
-    const client = Object.assign(new Listener(), { login: null, beginRequest() {}, tryStart: () => true });
+  function respondTo(message: typeof READ | typeof WRITE, notReadyError: ConcordError | null): unknown {
+    const client = Object.assign(new RecordingClient(), { login: null, beginRequest() {}, tryStart: () => true });
     const files = { serve: () => client.respond({ kind: 'answer', correlation: 1, value: 'served' }) };
     serveRequest(
-      { checkFilesReady: () => unfit, files } as unknown as RequestHandlers,
+      { checkFilesReady: () => notReadyError, files } as unknown as RequestHandlers,
       client as unknown as ClientConnection,
       message,
     );
-    return client.said[1];
+    return client.outcomes[1];
   }
 
   it('rejects chunk requests until it has caught up, so that clients try another node', () => {
-    const late = new ConcordError('NO_LEADER', 'n1 is catching up');
-    expect([asked(READ, late), asked(READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
+    const catchingUp = new ConcordError('NO_LEADER', 'n1 is catching up');
+    expect([respondTo(READ, catchingUp), respondTo(READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
     // After NO_LEADER a client would bring the chunk to the same node again.
-    expect([asked(WRITE, late), asked(WRITE, null)]).to.deep.equal(['TOO_FEW_COPIES', 'served']);
+    expect([respondTo(WRITE, catchingUp), respondTo(WRITE, null)]).to.deep.equal(['TOO_FEW_COPIES', 'served']);
   });
 
   it('does not redirect a queue to another shard until its own state is loaded', () => {
-    const world = new GroupsWorld(['n1'], {}, 2);
+    const fixture = new GroupsFixture(['n1'], {}, 2);
     const operation = OPERATIONS['queue.dequeue'].number;
-    const refusals = () =>
+    const redirectedNames = () =>
       ['a', 'b', 'c', 'd'].filter((name) =>
-        world.node('n1').checkRouting({ group: 's0', operation, name, body: Buffer.alloc(0) }),
+        fixture.node('n1').checkRouting({ group: 's0', operation, name, body: Buffer.alloc(0) }),
       );
-    const others = refusals();
+    const others = redirectedNames();
     expect(others, 'some queues belong to s1').to.not.deep.equal([]);
-    const replica = world.replica('n1', 's0');
+    const replica = fixture.replica('n1', 's0');
     replica.suspend(replica.machine);
-    expect(refusals()).to.deep.equal([]);
+    expect(redirectedNames()).to.deep.equal([]);
     replica.resume(replica.applied);
-    expect(refusals()).to.deep.equal(others);
+    expect(redirectedNames()).to.deep.equal(others);
   });
 });

@@ -7,8 +7,8 @@ import { createLmdbStores } from '../../node/storage/lmdb-store.js';
 import { realFileSystem } from '../../node/world/real-files.js';
 import type { StateStore } from '../../node/world/state-store.js';
 import { until } from '../integration/until.js';
-import { call } from './files-compliance.js';
-import { pack } from './store-compliance.js';
+import { toPromise } from './files-compliance.js';
+import { packRows } from './store-compliance.js';
 
 const SPACE = 1;
 const KEY = Buffer.from('key');
@@ -17,10 +17,10 @@ const KEY = Buffer.from('key');
  * LMDB writes its root page through a descriptor of its own, opened with O_DSYNC. This function replaces that
  * descriptor with one of /dev/full, so that every such write fails with ENOSPC until the database is reopened.
  */
-function failRootWrites(folder: string): void {
+function failRootWrites(directory: string): void {
   const isRootDescriptor = (fd: string) => {
     const path = `/proc/self/fd/${fd}`;
-    if (!fs.existsSync(path) || fs.readlinkSync(path) !== join(folder, 'data.mdb')) return false;
+    if (!fs.existsSync(path) || fs.readlinkSync(path) !== join(directory, 'data.mdb')) return false;
     const [, flags = ''] = /flags:\s+(\d+)/.exec(fs.readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8')) ?? [];
     return (Number.parseInt(flags, 8) & fs.constants.O_DSYNC) !== 0;
   };
@@ -41,41 +41,41 @@ function block(ms: number): void {
 
 if (process.platform === 'linux')
   describe('a state store on a copy-on-write file system', () => {
-    let folder: string;
+    let directory: string;
     let store: StateStore;
 
     const open = async () =>
-      (await call<StateStore | null>((done) =>
-        createLmdbStores(realFileSystem, () => true).open(folder, done),
+      (await toPromise<StateStore | null>((done) =>
+        createLmdbStores(realFileSystem, () => true).open(directory, done),
       )) as StateStore;
     const close = () => new Promise<void>((resolve) => store.close(resolve));
     const read = () => store.get(SPACE, KEY)?.toString();
     const commit = (value: string) => {
       const write = store.begin();
-      write.add(SPACE, pack([[KEY, value]]));
-      return call<void>((done) => write.commit(null, done));
+      write.add(SPACE, packRows([[KEY, value]]));
+      return toPromise<void>((done) => write.commit(null, done));
     };
 
     beforeEach(async () => {
-      folder = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'concord-panic-')));
+      directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'concord-panic-')));
       store = await open();
       await commit('first');
     });
 
     afterEach(async () => {
       await close();
-      fs.rmSync(folder, { recursive: true });
+      fs.rmSync(directory, { recursive: true });
     });
 
     it('maps no lock file on the disk, because a write to that mapping could raise SIGBUS', () => {
-      expect(fs.readFileSync('/proc/self/maps', 'utf8')).not.to.include(join(folder, 'lock.mdb'));
+      expect(fs.readFileSync('/proc/self/maps', 'utf8')).not.to.include(join(directory, 'lock.mdb'));
     });
 
     it('reports a commit only once its rows are readable, even if the next commit has no space for the root page', async () => {
       // The writer runs both commits while this thread is blocked.
       const second = commit('second').then(read);
       block(200);
-      failRootWrites(folder);
+      failRootWrites(directory);
       const third = commit('third');
       block(200);
       expect(await second).to.be.oneOf(['second', 'third']);
@@ -85,7 +85,7 @@ if (process.platform === 'linux')
 
     it('retries a commit automatically each time there is no space for the root page', async () => {
       for (const value of ['second', 'third']) {
-        failRootWrites(folder);
+        failRootWrites(directory);
         await commit(value);
         expect([read(), store.isDiskFull]).to.deep.equal([value, false]);
       }
@@ -95,7 +95,7 @@ if (process.platform === 'linux')
     });
 
     it('keeps returning the committed rows while a commit waits for space for the root page', async () => {
-      failRootWrites(folder);
+      failRootWrites(directory);
       const committed = commit('second');
       const seen = new Set<string | undefined>();
       const reads = setInterval(() => seen.add(read()), 1);
@@ -106,7 +106,7 @@ if (process.platform === 'linux')
 
     it('keeps an open reader working if there is no space for the root page, and commits once the reader is closed', async () => {
       const reader = store.read(SPACE, null);
-      failRootWrites(folder);
+      failRootWrites(directory);
       const committed = commit('second');
       await until('the store reports a full disk', () => store.isDiskFull);
       expect([read(), store.isDiskFull]).to.deep.equal(['first', true]);

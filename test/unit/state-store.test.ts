@@ -14,22 +14,22 @@ import { RowPacker } from '../../node/world/packed-rows.js';
 import { realFileSystem } from '../../node/world/real-files.js';
 import type { StateStore, StateStoreProvider } from '../../node/world/state-store.js';
 import type { File, FileSystem } from '../../node/world/world.js';
-import { call, codeOf } from './files-compliance.js';
-import { pack, type StoresUnderTest, storeCompliance } from './store-compliance.js';
+import { errorCodeOf, toPromise } from './files-compliance.js';
+import { describeStoreContract, packRows, type StoreFixture } from './store-compliance.js';
 
-const folders: string[] = [];
+const directories: string[] = [];
 after(() => {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true });
+  for (const directory of directories) rmSync(directory, { recursive: true, force: true });
 });
 
 /** A folder that is not there yet, in one that goes when the tests are over. */
-function newFolder(): string {
-  const folder = mkdtempSync(join(tmpdir(), 'concord-base-'));
-  folders.push(folder);
-  return join(folder, 'some', 'base');
+function newDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'concord-base-'));
+  directories.push(directory);
+  return join(directory, 'some', 'base');
 }
 
-const real = createLmdbStores(realFileSystem);
+const realStores = createLmdbStores(realFileSystem);
 
 /** Memory of this process that is no file's, bytes. */
 function anonymousBytes(): number {
@@ -38,10 +38,10 @@ function anonymousBytes(): number {
 
 /** Changes what stands in a state store that is closed, past everything that looks after it. */
 async function tamper(
-  folder: string,
+  directory: string,
   change: (get: (key: Buffer) => Buffer, put: (key: Buffer, sealed: Buffer) => void) => void,
 ) {
-  const db = openLmdb(folder, { readOnly: false });
+  const db = openLmdb(directory, { readOnly: false });
   change(
     (key) => db.get(key) ?? Buffer.alloc(0),
     (key, sealed) => {
@@ -62,78 +62,78 @@ function methodsOf(file: File): File {
   };
 }
 
-storeCompliance('real', () => storesUnderTest(real));
-storeCompliance('real, on a copy-on-write file system', () =>
+describeStoreContract('real', () => storesUnderTest(realStores));
+describeStoreContract('real, on a copy-on-write file system', () =>
   storesUnderTest(createLmdbStores(realFileSystem, () => true)),
 );
 
-function storesUnderTest(stores: StateStoreProvider): StoresUnderTest {
-  const folder = newFolder();
+function storesUnderTest(stores: StateStoreProvider): StoreFixture {
+  const directory = newDirectory();
   return {
     stores,
-    folder,
-    call,
-    rot: () =>
-      tamper(folder, (get, put) => {
+    directory,
+    call: toPromise,
+    corruptRow: () =>
+      tamper(directory, (get, put) => {
         const key = rowKey(1, Buffer.from('rotten'));
         const sealed = get(key);
         sealed[6] = (sealed[6] ?? 0) ^ 1;
         put(key, sealed);
       }),
-    sabotage: (write) => write.add(1, pack([['z', 'cut short']]).subarray(0, -1)),
+    failCommit: (write) => write.add(1, packRows([['z', 'cut short']]).subarray(0, -1)),
   };
 }
 
 describe('a state store on a real disk', () => {
-  let folder: string;
-  const open = () => call<StateStore | null>((done) => real.open(folder, done));
+  let directory: string;
+  const open = () => toPromise<StateStore | null>((done) => realStores.open(directory, done));
   const close = (store: StateStore | null) =>
     new Promise<void>((resolve) => (store ? store.close(resolve) : resolve()));
 
   beforeEach(async () => {
-    folder = newFolder();
+    directory = newDirectory();
     const store = await open();
     const write = store?.begin();
-    write?.add(1, pack([['a', '1']]));
-    await call<void>((done) => write?.commit({ group: 'g', bytes: Buffer.from('head') }, done));
+    write?.add(1, packRows([['a', '1']]));
+    await toPromise<void>((done) => write?.commit({ group: 'g', bytes: Buffer.from('head') }, done));
     await close(store);
   });
 
   it('rejects an unknown format version, and reports the found and the supported version', async () => {
-    await tamper(folder, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
+    await tamper(directory, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
     const error = await open().then(close, (failed) => failed);
-    expect(error).to.include({ code: 'FORMAT', path: `${folder}/data.mdb` });
+    expect(error).to.include({ code: 'FORMAT', path: `${directory}/data.mdb` });
     expect(error.message).to.match(/format 9, but this version reads format 1\. Run the version of Concord/);
   });
 
   it('rejects corrupt checkpoint metadata', async () => {
-    await tamper(folder, (get, put) => {
+    await tamper(directory, (get, put) => {
       const sealed = get(metadataKey('g'));
       put(metadataKey('g'), Buffer.concat([sealed, Buffer.from('!')]));
     });
-    expect(await codeOf(open())).to.equal('ROT');
+    expect(await errorCodeOf(open())).to.equal('ROT');
   });
 
   it('rejects a row that was copied to a different key', async () => {
-    await tamper(folder, (get, put) => put(rowKey(2, Buffer.from('a')), get(rowKey(1, Buffer.from('a')))));
+    await tamper(directory, (get, put) => put(rowKey(2, Buffer.from('a')), get(rowKey(1, Buffer.from('a')))));
     const store = await open();
     expect(() => store?.get(2, Buffer.from('a'))).to.throw(/fails its checksum/);
     await close(store);
   });
 
   it('rejects a file that is not a valid database', async () => {
-    const path = join(folder, 'data.mdb');
-    const sound = readFileSync(path);
+    const path = join(directory, 'data.mdb');
+    const validBytes = readFileSync(path);
     const changed = (change: (bytes: Buffer) => unknown) => {
-      const bytes = Buffer.from(sound);
+      const bytes = Buffer.from(validBytes);
       change(bytes);
       return bytes;
     };
     const cases: [code: string, bytes: Buffer][] = [
       ['ROT', Buffer.alloc(64 << 10, 'no database ')],
       ['ROT', Buffer.alloc(64 << 10)],
-      ['ROT', sound.subarray(0, 100)],
-      ['ROT', Buffer.from(sound.subarray(0, 5_000)).fill(0, 4_096)],
+      ['ROT', validBytes.subarray(0, 100)],
+      ['ROT', Buffer.from(validBytes.subarray(0, 5_000)).fill(0, 4_096)],
       ['ROT', changed((bytes) => bytes.writeUInt32LE(0x12345, 48))],
       ['ROT', changed((bytes) => bytes.writeUInt32LE(1, 4_096 + 24))],
       ['FORMAT', changed((bytes) => bytes.writeUInt32LE(3, 28))],
@@ -143,7 +143,7 @@ describe('a state store on a real disk', () => {
       const error = await open().then(close, (failed) => failed);
       expect(error).to.include({ code, path });
     }
-    writeFileSync(path, sound);
+    writeFileSync(path, validBytes);
     await close(await open());
   });
 
@@ -157,17 +157,17 @@ describe('a state store on a real disk', () => {
           done(error, error ? file : { ...methodsOf(file), write });
         }),
     };
-    folder = newFolder();
-    expect(await codeOf(call<StateStore | null>((done) => createLmdbStores(full).open(folder, done)))).to.equal(
-      'ENOSPC',
-    );
+    directory = newDirectory();
+    expect(
+      await errorCodeOf(toPromise<StateStore | null>((done) => createLmdbStores(full).open(directory, done))),
+    ).to.equal('ENOSPC');
     await close(await open());
   });
 
   it('can be opened again after a failed attempt', async () => {
-    await tamper(folder, (_, put) => put(FORMAT_KEY, Buffer.from('nonsense')));
-    expect(await codeOf(open())).to.equal('ROT');
-    await tamper(folder, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 1]))));
+    await tamper(directory, (_, put) => put(FORMAT_KEY, Buffer.from('nonsense')));
+    expect(await errorCodeOf(open())).to.equal('ROT');
+    await tamper(directory, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 1]))));
     const store = await open();
     expect(store?.get(1, Buffer.from('a'))?.toString()).to.equal('1');
     await close(store);
@@ -177,8 +177,8 @@ describe('a state store on a real disk', () => {
     const store = (await open()) as StateStore;
     const commit = (value: Buffer | null) => {
       const write = store.begin();
-      write.add(1, pack([['large', value]]));
-      return call<void>((done) => write.commit(null, done));
+      write.add(1, packRows([['large', value]]));
+      return toPromise<void>((done) => write.commit(null, done));
     };
     await commit(Buffer.alloc(70_000, 1));
     const got = store.get(1, Buffer.from('large'));
@@ -204,8 +204,8 @@ describe('a state store on a real disk', () => {
     const value = Buffer.alloc(128 << 10, 1);
     const commit = () => {
       const write = store.begin();
-      for (let i = 0; i < 128; i++) write.add(1, pack([[`${i}`, value]]));
-      return call<void>((done) => write.commit(null, done));
+      for (let i = 0; i < 128; i++) write.add(1, packRows([[`${i}`, value]]));
+      return toPromise<void>((done) => write.commit(null, done));
     };
     await commit();
     await commit();
@@ -214,22 +214,22 @@ describe('a state store on a real disk', () => {
     const collectGarbage = runInNewContext('gc') as () => void;
     collectGarbage();
     const before = anonymousBytes();
-    const more: number[] = [];
+    const growth: number[] = [];
     for (let i = 0; i < 15; i++) {
       await commit();
       collectGarbage();
-      more.push(anonymousBytes() - before);
+      growth.push(anonymousBytes() - before);
     }
     await close(store);
-    expect(more.sort((a, b) => a - b)[7], 'median growth, with 16 MB per commit').to.be.at.most(24 << 20);
+    expect(growth.sort((a, b) => a - b)[7], 'median growth, with 16 MB per commit').to.be.at.most(24 << 20);
   });
 
   it('reuses the memory of written rows for the next write without corrupting the new rows', async () => {
     const store = (await open()) as StateStore;
     const first = store.begin();
     expect(first.takeRecycledBuffer?.()).to.equal(undefined);
-    first.add(1, pack([['old', Buffer.alloc(20_000, 'o')]]));
-    await call<void>((done) => first.commit(null, done));
+    first.add(1, packRows([['old', Buffer.alloc(20_000, 'o')]]));
+    await toPromise<void>((done) => first.commit(null, done));
     const second = store.begin();
     const memory = second.takeRecycledBuffer?.();
     expect(memory?.includes('ooo')).to.equal(true);
@@ -238,32 +238,34 @@ describe('a state store on a real disk', () => {
     const packed = packer.take();
     expect(packed.buffer).to.equal(memory?.buffer);
     second.add(2, packed);
-    await call<void>((done) => second.commit(null, done));
+    await toPromise<void>((done) => second.commit(null, done));
     expect(['new', 'old'].map((key) => store.get(2, Buffer.from(key))?.toString())).to.deep.equal(['n', undefined]);
     await close(store);
   });
 
   it('fails with ENOTDIR if its directory cannot be created', async () => {
-    writeFileSync(join(folder, '..', 'file'), '');
-    const failed = call<StateStore | null>((done) => real.open(join(folder, '..', 'file', 'base'), done));
-    expect(await codeOf(failed)).to.equal('ENOTDIR');
+    writeFileSync(join(directory, '..', 'file'), '');
+    const failed = toPromise<StateStore | null>((done) => realStores.open(join(directory, '..', 'file', 'base'), done));
+    expect(await errorCodeOf(failed)).to.equal('ENOTDIR');
   });
 
   // LMDB waits for its write lock for good when the thread that holds it is ended.
-  for (const [way, ended] of [
+  for (const [exitMode, expectedStatus] of [
     ['exit', 3],
     ['throw', 1],
     ['kill', 'SIGKILL'],
   ])
-    it(`lets a process exit in the middle of a transaction, and discards the transaction (${way})`, async () => {
+    it(`lets a process exit in the middle of a transaction, and discards the transaction (${exitMode})`, async () => {
       const script = fileURLToPath(new URL('./store-exiting.js', import.meta.url));
-      const child = spawn(process.execPath, [script, folder, `${way}`], { stdio: ['ignore', 'pipe', 'ignore'] });
-      let said = '';
-      child.stdout.on('data', (text) => {
-        said += text;
+      const child = spawn(process.execPath, [script, directory, `${exitMode}`], {
+        stdio: ['ignore', 'pipe', 'ignore'],
       });
-      const how = await new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
-      expect([said, how]).to.deep.equal(['writing\n', ended]);
+      let output = '';
+      child.stdout.on('data', (text) => {
+        output += text;
+      });
+      const status = await new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
+      expect([output, status]).to.deep.equal(['writing\n', expectedStatus]);
       const store = await open();
       expect([...(store?.allMetadata() ?? [])].map(([group, bytes]) => `${group}=${bytes}`)).to.deep.equal(['g=head']);
       expect(store?.spaces()).to.deep.equal([1]);

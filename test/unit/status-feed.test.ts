@@ -5,7 +5,7 @@ import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../node/ob
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 
-function group(change: Partial<GroupState> = {}): GroupState {
+function groupState(change: Partial<GroupState> = {}): GroupState {
   return {
     role: 'follower',
     term: 1,
@@ -28,7 +28,7 @@ function group(change: Partial<GroupState> = {}): GroupState {
   };
 }
 
-const FIRST: NodeState = {
+const INITIAL_STATE: NodeState = {
   node: 'n1',
   cluster: 'demo',
   address: '127.0.0.1:7101',
@@ -38,7 +38,7 @@ const FIRST: NodeState = {
   leads: 0,
   members: [{ id: 'n1', address: '127.0.0.1:7101', connected: true, leaving: false }],
   shards: 1,
-  groups: { c: group(), s0: group() },
+  groups: { c: groupState(), s0: groupState() },
   sessions: 1,
   clients: 1,
   space: 'ok',
@@ -46,7 +46,7 @@ const FIRST: NodeState = {
   repair: null,
 };
 
-class Screen implements StatusSink {
+class RecordingSubscriber implements StatusSink {
   readonly received: MessageOf<'status'>[] = [];
 
   send(message: Message): void {
@@ -62,19 +62,19 @@ describe('status feed', () => {
   let state: NodeState;
   let snapshots: number;
   let feed: StatusFeed;
-  let screen: Screen;
+  let subscriber: RecordingSubscriber;
   let now: number;
 
   beforeEach(() => {
-    state = FIRST;
+    state = INITIAL_STATE;
     snapshots = 0;
     now = 0;
     feed = new StatusFeed(() => {
       snapshots++;
       return state;
     });
-    screen = new Screen();
-    feed.subscribe(screen, PUSH_INTERVAL_MS_MIN);
+    subscriber = new RecordingSubscriber();
+    feed.subscribe(subscriber, PUSH_INTERVAL_MS_MIN);
     feed.onIterationEnd(now);
   });
 
@@ -87,35 +87,35 @@ describe('status feed', () => {
   }
 
   it('sends the full state first', () => {
-    expect(screen.received).to.deep.equal([{ kind: 'status', sequence: 1, whole: true, state: FIRST }]);
+    expect(subscriber.received).to.deep.equal([{ kind: 'status', sequence: 1, whole: true, state: INITIAL_STATE }]);
   });
 
   it('sends only changed fields and changed Raft groups after the first push', () => {
-    const s0 = group({ commit: 6, since_ms: 300 });
-    change({ sessions: 2, groups: { c: group({ since_ms: 300 }), s0 } });
-    expect(screen.last).to.deep.equal({
+    const s0 = groupState({ commit: 6, since_ms: 300 });
+    change({ sessions: 2, groups: { c: groupState({ since_ms: 300 }), s0 } });
+    expect(subscriber.last).to.deep.equal({
       kind: 'status',
       sequence: 2,
       whole: false,
       state: { sessions: 2, groups: { s0 } },
     });
     change({ sessions: 3 });
-    expect(screen.last).to.deep.equal({ kind: 'status', sequence: 3, whole: false, state: { sessions: 3 } });
+    expect(subscriber.last).to.deep.equal({ kind: 'status', sequence: 3, whole: false, state: { sessions: 3 } });
   });
 
   it('reports a removed replica once as null, and sends its full state when it returns', () => {
-    const { c = group() } = FIRST.groups;
+    const { c = groupState() } = INITIAL_STATE.groups;
     change({ groups: { c } });
-    expect(screen.last?.state).to.deep.equal({ groups: { s0: null } });
+    expect(subscriber.last?.state).to.deep.equal({ groups: { s0: null } });
     change({ sessions: 2 });
-    expect(screen.last?.state).to.deep.equal({ sessions: 2 });
-    change({ groups: FIRST.groups });
-    expect(screen.last?.state).to.deep.equal({ groups: { s0: FIRST.groups['s0'] } });
+    expect(subscriber.last?.state).to.deep.equal({ sessions: 2 });
+    change({ groups: INITIAL_STATE.groups });
+    expect(subscriber.last?.state).to.deep.equal({ groups: { s0: INITIAL_STATE.groups['s0'] } });
   });
 
   it('sends nothing if only elapsed times have changed', () => {
-    change({ started_ms: 5000, groups: { c: group({ since_ms: 5000 }), s0: group({ since_ms: 5000 }) } });
-    expect(screen.received).to.have.length(1);
+    change({ started_ms: 5000, groups: { c: groupState({ since_ms: 5000 }), s0: groupState({ since_ms: 5000 }) } });
+    expect(subscriber.received).to.have.length(1);
     expect(feed.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
@@ -127,41 +127,45 @@ describe('status feed', () => {
   it('waits for the push interval, and then sends the latest state', () => {
     change({ sessions: 2 }, 10);
     change({ sessions: 3 }, 10);
-    expect(screen.received).to.have.length(1);
+    expect(subscriber.received).to.have.length(1);
     expect(feed.deadline()).to.equal(PUSH_INTERVAL_MS_MIN);
     feed.onIterationEnd(PUSH_INTERVAL_MS_MIN);
-    expect(screen.last?.state).to.deep.equal({ sessions: 3 });
+    expect(subscriber.last?.state).to.deep.equal({ sessions: 3 });
     expect(feed.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('sends nothing if a change is reverted within the push interval', () => {
     change({ sessions: 2 }, 10);
     change({ sessions: 1 }, 200);
-    expect(screen.received).to.have.length(1);
+    expect(subscriber.received).to.have.length(1);
   });
 
   it('raises a requested interval to the minimum push interval', () => {
-    feed.subscribe(screen, 1);
+    feed.subscribe(subscriber, 1);
     feed.onIterationEnd(now);
     change({ sessions: 7 }, 1);
-    expect(screen.last?.whole).to.equal(true);
+    expect(subscriber.last?.whole).to.equal(true);
     expect(feed.deadline()).to.equal(now - 1 + PUSH_INTERVAL_MS_MIN);
   });
 
   it('sends each subscriber its own unseen changes at its own interval', () => {
-    const slow = new Screen();
+    const slow = new RecordingSubscriber();
     feed.subscribe(slow, 1000);
     feed.onIterationEnd(now);
     change({ sessions: 2 });
     change({ clients: 5 });
-    expect(screen.received.map((one) => one.state)).to.deep.equal([FIRST, { sessions: 2 }, { clients: 5 }]);
+    expect(subscriber.received.map((message) => message.state)).to.deep.equal([
+      INITIAL_STATE,
+      { sessions: 2 },
+      { clients: 5 },
+    ]);
     expect(slow.received).to.have.length(1);
     feed.onIterationEnd(1000);
     expect(slow.last?.state).to.deep.equal({ sessions: 2, clients: 5 });
   });
 
   it('does no work for an up-to-date subscriber while another subscriber waits for its interval', () => {
-    feed.subscribe(new Screen(), 1000);
+    feed.subscribe(new RecordingSubscriber(), 1000);
     feed.onIterationEnd(now);
     change({ sessions: 2 });
     // From here on only the slow one has something to wait for.
@@ -173,17 +177,17 @@ describe('status feed', () => {
 
   it('restarts with the full state if a client subscribes again', () => {
     change({ sessions: 2 });
-    feed.subscribe(screen, PUSH_INTERVAL_MS_MIN);
+    feed.subscribe(subscriber, PUSH_INTERVAL_MS_MIN);
     feed.onIterationEnd(now);
-    expect(screen.last).to.deep.include({ sequence: 1, whole: true });
-    expect(screen.last?.state).to.have.all.keys(Object.keys(FIRST));
+    expect(subscriber.last).to.deep.include({ sequence: 1, whole: true });
+    expect(subscriber.last?.state).to.have.all.keys(Object.keys(INITIAL_STATE));
   });
 
   it('reports an exception, and sends the missed changes with the next push', () => {
     const failures: unknown[] = [];
     const bug = new Error('a bug');
     let isBroken = false;
-    const watcher = { send: (message: Message) => (isBroken ? assert.fail(bug) : screen.send(message)) };
+    const watcher = { send: (message: Message) => (isBroken ? assert.fail(bug) : subscriber.send(message)) };
     feed = new StatusFeed(
       () => state,
       (error) => failures.push(error),
@@ -195,18 +199,18 @@ describe('status feed', () => {
     isBroken = false;
     change({});
     expect(failures).to.deep.equal([bug]);
-    expect(screen.last).to.include({ sequence: 2 });
-    expect(screen.last?.state).to.include({ sessions: 9 });
+    expect(subscriber.last).to.include({ sequence: 2 });
+    expect(subscriber.last?.state).to.include({ sessions: 9 });
   });
 
   it('stops pushing after a subscription with interval 0 or an unsubscribe', () => {
-    const other = new Screen();
+    const other = new RecordingSubscriber();
     feed.subscribe(other, PUSH_INTERVAL_MS_MIN);
     feed.onIterationEnd(now);
-    feed.subscribe(screen, 0);
+    feed.subscribe(subscriber, 0);
     feed.unsubscribe(other);
     change({ sessions: 9 });
-    expect([screen.received.length, other.received.length]).to.deep.equal([1, 1]);
+    expect([subscriber.received.length, other.received.length]).to.deep.equal([1, 1]);
     expect(feed.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 });

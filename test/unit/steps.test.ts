@@ -4,12 +4,12 @@ import { IndexTimeline } from '../../node/raft/steps.js';
 
 describe('timestamps of an increasing log index', () => {
   it('returns the time at which a value was first reached', () => {
-    const steps = new IndexTimeline();
-    steps.record(3, 10);
-    steps.record(3, 11);
-    steps.record(7, 20);
-    expect([1, 3, 4, 7].map((value) => steps.timeOf(value))).to.deep.equal([10, 10, 20, 20]);
-    expect(steps.timeOf(8)).to.equal(null);
+    const timestamps = new IndexTimeline();
+    timestamps.record(3, 10);
+    timestamps.record(3, 11);
+    timestamps.record(7, 20);
+    expect([1, 3, 4, 7].map((value) => timestamps.timeOf(value))).to.deep.equal([10, 10, 20, 20]);
+    expect(timestamps.timeOf(8)).to.equal(null);
   });
 
   it('returns null before anything is recorded', () => {
@@ -17,12 +17,12 @@ describe('timestamps of an increasing log index', () => {
   });
 
   it('discards truncated values, so that they can be recorded again', () => {
-    const steps = new IndexTimeline();
-    for (const value of [1, 2, 3]) steps.record(value, value * 10);
-    steps.truncate(2);
-    expect(steps.timeOf(2)).to.equal(null);
-    steps.record(2, 99);
-    expect([steps.timeOf(1), steps.timeOf(2)]).to.deep.equal([10, 99]);
+    const timestamps = new IndexTimeline();
+    for (const value of [1, 2, 3]) timestamps.record(value, value * 10);
+    timestamps.truncate(2);
+    expect(timestamps.timeOf(2)).to.equal(null);
+    timestamps.record(2, 99);
+    expect([timestamps.timeOf(1), timestamps.timeOf(2)]).to.deep.equal([10, 99]);
   });
 
   it('keeps a full second of a busy log, and only the last rows of a quiet log', () => {
@@ -38,9 +38,9 @@ describe('timestamps of an increasing log index', () => {
   });
 
   it('returns null if the value may have been reached in a discarded row', () => {
-    const steps = new IndexTimeline();
-    for (let value = 1; value <= 33; value++) steps.record(value * 10, value * 2000);
-    expect(steps.timeOf(15), 'directly after the discarded row').to.equal(null);
-    expect(steps.timeOf(25)).to.equal(6000);
+    const timestamps = new IndexTimeline();
+    for (let value = 1; value <= 33; value++) timestamps.record(value * 10, value * 2000);
+    expect(timestamps.timeOf(15), 'directly after the discarded row').to.equal(null);
+    expect(timestamps.timeOf(25)).to.equal(6000);
   });
 });

@@ -4,25 +4,25 @@ import fc from 'fast-check';
 import { ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';
 import type { StateStore, StateStoreProvider, StoredRow, StoreTransaction } from '../../node/world/state-store.js';
 import type { Callback } from '../../node/world/world.js';
-import { codeOf } from './files-compliance.js';
+import { errorCodeOf } from './files-compliance.js';
 
 /** State stores with what a test needs besides. */
-export interface StoresUnderTest {
+export interface StoreFixture {
   readonly stores: StateStoreProvider;
   /** Where there is no state store yet. */
-  readonly folder: string;
+  readonly directory: string;
   /** Makes a call and lets the world go on until it is over. */
-  call<T>(make: (done: Callback<T>) => void): Promise<T>;
+  call<T>(start: (done: Callback<T>) => void): Promise<T>;
   /** Flips a bit of the only row in the state store, which is closed. */
-  rot(): Promise<void>;
+  corruptRow(): Promise<void>;
   /** Sees to it that the commit of this transaction fails at its end. */
-  sabotage(write: StoreTransaction): void;
+  failCommit(write: StoreTransaction): void;
 }
 
-type Entry = readonly [key: string | Buffer, value: string | Buffer | null];
+type RowChange = readonly [key: string | Buffer, value: string | Buffer | null];
 
 /** Rows as a state store takes them; null deletes. */
-export function pack(entries: Iterable<Entry>): Buffer {
+export function packRows(entries: Iterable<RowChange>): Buffer {
   const packer = new RowPacker(64 << 10);
   for (const [key, value] of entries)
     if (value === null) packer.delete(Buffer.from(key));
@@ -31,32 +31,32 @@ export function pack(entries: Iterable<Entry>): Buffer {
 }
 
 /** Declares the suite. `make` gives state stores of which nobody has heard. */
-export function storeCompliance(name: string, make: () => StoresUnderTest): void {
+export function describeStoreContract(name: string, make: () => StoreFixture): void {
   describe(`state store contract (${name})`, () => {
-    let under: StoresUnderTest;
+    let fixture: StoreFixture;
     let store: StateStore;
 
     const open = async () => {
-      const opened = await under.call<StateStore | null>((done) => under.stores.open(under.folder, done));
+      const opened = await fixture.call<StateStore | null>((done) => fixture.stores.open(fixture.directory, done));
       if (opened === null) throw new Error('no state store');
       return opened;
     };
-    const close = (one = store) => under.call<void>((done) => one.close(() => done(null)));
+    const close = (target = store) => fixture.call<void>((done) => target.close(() => done(null)));
     const reopen = async () => {
       await close();
       store = await open();
     };
-    const writing = (space: number, entries: Iterable<Entry>) => {
+    const beginWrite = (space: number, entries: Iterable<RowChange>) => {
       const write = store.begin();
-      write.add(space, pack(entries));
+      write.add(space, packRows(entries));
       return write;
     };
-    const commit = (write: StoreTransaction, head?: readonly [group: string, bytes: string]) => {
-      const told = head ? { group: head[0], bytes: Buffer.from(head[1]) } : null;
-      return under.call<void>((done) => write.commit(told, done));
+    const commit = (write: StoreTransaction, checkpoint?: readonly [group: string, bytes: string]) => {
+      const metadata = checkpoint ? { group: checkpoint[0], bytes: Buffer.from(checkpoint[1]) } : null;
+      return fixture.call<void>((done) => write.commit(metadata, done));
     };
-    const put = (space: number, ...entries: Entry[]) => commit(writing(space, entries));
-    const drop = (space: number) => under.call<void>((done) => store.drop(space, done));
+    const put = (space: number, ...entries: RowChange[]) => commit(beginWrite(space, entries));
+    const drop = (space: number) => fixture.call<void>((done) => store.drop(space, done));
     const get = (space: number, key: string) => store.get(space, Buffer.from(key))?.toString();
     const rowsOf = (space: number, after: string | null = null): StoredRow[] => {
       const reader = store.read(space, after === null ? null : Buffer.from(after));
@@ -65,12 +65,12 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       reader.close();
       return rows;
     };
-    const all = (space: number, after: string | null = null) =>
+    const allRows = (space: number, after: string | null = null) =>
       rowsOf(space, after).map(({ key, value }) => `${key}=${value}`);
-    const heads = () => [...store.allMetadata()].map(([group, bytes]) => `${group}=${bytes}`).sort();
+    const allMetadata = () => [...store.allMetadata()].map(([group, bytes]) => `${group}=${bytes}`).sort();
 
     beforeEach(async () => {
-      under = make();
+      fixture = make();
       store = await open();
     });
     afterEach(() => close());
@@ -79,58 +79,58 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect([...store.allMetadata()]).to.deep.equal([]);
       expect(store.spaces()).to.deep.equal([]);
       expect(get(1, 'a')).to.equal(undefined);
-      expect(all(1)).to.deep.equal([]);
+      expect(allRows(1)).to.deep.equal([]);
       expect(store.isDiskFull).to.equal(false);
     });
 
     it("makes a transaction's rows and metadata visible together, and only once it has committed", async () => {
-      let over = false;
-      const write = writing(1, [['a', '1']]);
-      const committed = under.call<void>((done) =>
+      let isCommitted = false;
+      const write = beginWrite(1, [['a', '1']]);
+      const committed = fixture.call<void>((done) =>
         write.commit({ group: 'g', bytes: Buffer.from('at 1') }, (error) => {
-          over = true;
-          expect([get(1, 'a'), ...heads()]).to.deep.equal(['1', 'g=at 1']);
+          isCommitted = true;
+          expect([get(1, 'a'), ...allMetadata()]).to.deep.equal(['1', 'g=at 1']);
           done(error);
         }),
       );
-      if (!over) expect([get(1, 'a'), ...heads()]).to.deep.equal([undefined]);
+      if (!isCommitted) expect([get(1, 'a'), ...allMetadata()]).to.deep.equal([undefined]);
       await committed;
-      expect(over).to.equal(true);
+      expect(isCommitted).to.equal(true);
     });
 
     it('never calls a callback synchronously', async () => {
-      const later = (make: (done: Callback) => void) =>
-        under.call<boolean>((done) => {
+      const isAsync = (start: (done: Callback) => void) =>
+        fixture.call<boolean>((done) => {
           let inside = true;
-          make(() => done(null, !inside));
+          start(() => done(null, !inside));
           inside = false;
         });
-      const write = writing(1, [['a', '1']]);
+      const write = beginWrite(1, [['a', '1']]);
       const late = store.begin();
-      expect(await later((done) => write.commit(null, done))).to.equal(true);
-      expect(await later((done) => store.drop(1, done))).to.equal(true);
-      expect(await later((done) => store.close(() => done(null)))).to.equal(true);
-      expect(await later((done) => late.commit(null, done))).to.equal(true);
+      expect(await isAsync((done) => write.commit(null, done))).to.equal(true);
+      expect(await isAsync((done) => store.drop(1, done))).to.equal(true);
+      expect(await isAsync((done) => store.close(() => done(null)))).to.equal(true);
+      expect(await isAsync((done) => late.commit(null, done))).to.equal(true);
       store = await open();
     });
 
     it('inserts, replaces and deletes rows', async () => {
       await put(1, ['a', '1'], ['b', '2'], ['c', '']);
       await put(1, ['b', null], ['a', '3'], ['missing', null]);
-      expect(all(1)).to.deep.equal(['a=3', 'c=']);
+      expect(allRows(1)).to.deep.equal(['a=3', 'c=']);
       expect([get(1, 'a'), get(1, 'b'), get(1, 'c')]).to.deep.equal(['3', undefined, '']);
     });
 
     it('accepts a transaction in several parts, of which later parts take precedence', async () => {
-      const write = writing(1, [
+      const write = beginWrite(1, [
         ['a', '1'],
         ['b', '1'],
       ]);
       await Promise.resolve();
-      write.add(2, pack([['a', 'elsewhere']]));
+      write.add(2, packRows([['a', 'elsewhere']]));
       write.add(
         1,
-        pack([
+        packRows([
           ['a', '2'],
           ['b', null],
           ['c', null],
@@ -138,7 +138,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
         ]),
       );
       await commit(write);
-      expect([...all(1), ...all(2)]).to.deep.equal(['a=2', 'c=2', 'a=elsewhere']);
+      expect([...allRows(1), ...allRows(2)]).to.deep.equal(['a=2', 'c=2', 'a=elsewhere']);
     });
 
     it('orders rows by the bytes of their keys', async () => {
@@ -150,9 +150,9 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
 
     it('resumes reading after a given key, even if no row has that key', async () => {
       await put(1, ['a', '1'], ['aa', '2'], ['b', '3']);
-      expect(all(1, 'a')).to.deep.equal(['aa=2', 'b=3']);
-      expect(all(1, 'ab')).to.deep.equal(['b=3']);
-      expect(all(1, 'b')).to.deep.equal([]);
+      expect(allRows(1, 'a')).to.deep.equal(['aa=2', 'b=3']);
+      expect(allRows(1, 'ab')).to.deep.equal(['b=3']);
+      expect(allRows(1, 'b')).to.deep.equal([]);
     });
 
     it('reads rows until they reach the requested number of bytes', async () => {
@@ -174,7 +174,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       for (let next = reader.next(12); next.length > 0; next = reader.next(12)) seen.push(...next);
       reader.close();
       expect(seen.map(({ key, value }) => `${key}${value}`)).to.deep.equal(rows.map(([key]) => `${key}old`));
-      expect(all(1)).to.deep.equal([]);
+      expect(allRows(1)).to.deep.equal([]);
     });
 
     it('serves several readers and point reads concurrently', async () => {
@@ -193,7 +193,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       const spaces = [0, 1, 2, 255, 256, 2 ** 32, 2 ** 48 - 1];
       const many = Array.from({ length: 100 }, (_, i) => [`${i}`, 'x'] as const);
       const write = store.begin();
-      for (const space of spaces) write.add(space, pack([...many, ['own', `${space}`]]));
+      for (const space of spaces) write.add(space, packRows([...many, ['own', `${space}`]]));
       await commit(write);
       await reopen();
       expect(store.spaces()).to.deep.equal(spaces);
@@ -202,19 +202,19 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(spaces.map((space) => get(space, 'own'))).to.deep.equal(
         spaces.map((space) => (space === 1 || space === 2 ** 48 - 1 ? undefined : `${space}`)),
       );
-      expect([...all(1), ...all(2 ** 48 - 1)]).to.deep.equal([]);
+      expect([...allRows(1), ...allRows(2 ** 48 - 1)]).to.deep.equal([]);
       await reopen();
       expect(store.spaces()).to.deep.equal([0, 2, 255, 256, 2 ** 32]);
     });
 
     it('keeps the latest checkpoint metadata of each Raft group', async () => {
       await commit(store.begin(), ['g', '1']);
-      await commit(writing(1, [['a', '1']]), ['h', '1']);
+      await commit(beginWrite(1, [['a', '1']]), ['h', '1']);
       await commit(store.begin(), ['g', '2']);
       await put(1, ['b', '1']);
-      expect(heads()).to.deep.equal(['g=2', 'h=1']);
+      expect(allMetadata()).to.deep.equal(['g=2', 'h=1']);
       await reopen();
-      expect(heads()).to.deep.equal(['g=2', 'h=1']);
+      expect(allMetadata()).to.deep.equal(['g=2', 'h=1']);
     });
 
     it('keeps all committed data when it is reopened', async () => {
@@ -222,32 +222,32 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       await put(7, ['a', null]);
       const bytes = store.bytes();
       await reopen();
-      expect(all(7)).to.deep.equal(['b=2']);
+      expect(allRows(7)).to.deep.equal(['b=2']);
       expect(bytes).to.be.greaterThan(0);
       expect(store.bytes()).to.equal(bytes);
     });
 
     it('discards an abandoned transaction', async () => {
-      const write = writing(1, [['a', '1']]);
+      const write = beginWrite(1, [['a', '1']]);
       write.abort();
       await put(1, ['b', '1']);
-      expect(all(1)).to.deep.equal(['b=1']);
+      expect(allRows(1)).to.deep.equal(['b=1']);
     });
 
     it('ignores an attempt to abandon a transaction that is already committing', async () => {
-      const write = writing(1, [['a', '1']]);
-      await under.call<void>((done) => {
+      const write = beginWrite(1, [['a', '1']]);
+      await fixture.call<void>((done) => {
         write.commit({ group: 'g', bytes: Buffer.from('head') }, done);
         write.abort();
       });
-      expect(all(1)).to.deep.equal(['a=1']);
+      expect(allRows(1)).to.deep.equal(['a=1']);
     });
 
     it('applies transactions in the order of their commit calls', async () => {
-      const first = writing(1, [['a', 'begun first']]);
-      const second = writing(1, [['a', 'begun second']]);
+      const first = beginWrite(1, [['a', 'begun first']]);
+      const second = beginWrite(1, [['a', 'begun second']]);
       const order: string[] = [];
-      await under.call<void>((done) => {
+      await fixture.call<void>((done) => {
         second.commit({ group: 'g', bytes: Buffer.from('second') }, () => order.push('second'));
         first.commit({ group: 'g', bytes: Buffer.from('first') }, (error) => {
           order.push('first');
@@ -255,16 +255,16 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
         });
       });
       expect(order).to.deep.equal(['second', 'first']);
-      expect([get(1, 'a'), ...heads()]).to.deep.equal(['begun first', 'g=first']);
+      expect([get(1, 'a'), ...allMetadata()]).to.deep.equal(['begun first', 'g=first']);
     });
 
     it('completes pending operations before it closes, and rejects commits afterwards', async () => {
       const order: string[] = [];
       await put(2, ...Array.from({ length: 60 }, (_, i) => [`${i}`, 'x'] as const));
       const reader = store.read(2, null);
-      const write = writing(1, [['a', '1']]);
-      const late = writing(1, [['a', 'late']]);
-      await under.call<void>((done) => {
+      const write = beginWrite(1, [['a', '1']]);
+      const late = beginWrite(1, [['a', 'late']]);
+      await fixture.call<void>((done) => {
         write.commit({ group: 'g', bytes: Buffer.from('1') }, (error) => order.push(`committed ${error}`));
         store.drop(2, (error) => order.push(`dropped ${error}`));
         store.close(() => {
@@ -273,35 +273,35 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
         });
       });
       expect(order.sort()).to.deep.equal(['closed', 'committed null', 'dropped null']);
-      expect(await codeOf(commit(late))).to.equal('EBADF');
+      expect(await errorCodeOf(commit(late))).to.equal('EBADF');
       reader.close();
       store = await open();
-      expect([...all(1), ...heads(), ...all(2)]).to.deep.equal(['a=1', 'g=1']);
+      expect([...allRows(1), ...allMetadata(), ...allRows(2)]).to.deep.equal(['a=1', 'g=1']);
     });
 
     it('discards a failed transaction, and rejects further writes until it is reopened', async () => {
-      await commit(writing(1, [['a', '1']]), ['g', '1']);
-      const write = writing(1, [
+      await commit(beginWrite(1, [['a', '1']]), ['g', '1']);
+      const write = beginWrite(1, [
         ['a', '2'],
         ['b', '2'],
       ]);
-      under.sabotage(write);
+      fixture.failCommit(write);
       const failed = commit(write, ['g', '2']);
-      const after = commit(writing(1, [['c', '3']]));
-      expect(await codeOf(failed)).not.to.equal('none');
-      expect(await codeOf(after)).not.to.equal('none');
-      expect(await codeOf(drop(1))).not.to.equal('none');
-      expect([...all(1), ...heads()]).to.deep.equal(['a=1', 'g=1']);
+      const after = commit(beginWrite(1, [['c', '3']]));
+      expect(await errorCodeOf(failed)).not.to.equal('none');
+      expect(await errorCodeOf(after)).not.to.equal('none');
+      expect(await errorCodeOf(drop(1))).not.to.equal('none');
+      expect([...allRows(1), ...allMetadata()]).to.deep.equal(['a=1', 'g=1']);
       await reopen();
-      expect([...all(1), ...heads()]).to.deep.equal(['a=1', 'g=1']);
+      expect([...allRows(1), ...allMetadata()]).to.deep.equal(['a=1', 'g=1']);
       await put(1, ['c', '3']);
-      expect(all(1)).to.deep.equal(['a=1', 'c=3']);
+      expect(allRows(1)).to.deep.equal(['a=1', 'c=3']);
     });
 
     it('rejects reads of a corrupt row, but not of other rows', async () => {
       await put(1, ['rotten', 'value']);
       await close();
-      await under.rot();
+      await fixture.corruptRow();
       store = await open();
       await put(1, ['a', 'sound']);
       expect(() => get(1, 'rotten'))
@@ -318,35 +318,36 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
     });
 
     it('detects a corrupt row when it is inspected while closed', async () => {
-      const inspect = () => under.call<boolean>((done) => under.stores.verify(under.folder, done));
+      const inspect = () => fixture.call<boolean>((done) => fixture.stores.verify(fixture.directory, done));
       await put(1, ['sound', 'value']);
       await close();
       expect(await inspect()).to.equal(true);
       store = await open();
       await put(1, ['rotten', 'value']);
-      await under.rot();
+      await fixture.corruptRow();
       await close();
       expect(await inspect()).to.equal(false);
       store = await open();
     });
 
     it('can be quarantined while closed, after which a new store starts empty', async () => {
-      const aside = () => under.call<string | null>((done) => under.stores.quarantine(under.folder, done));
+      const quarantine = () =>
+        fixture.call<string | null>((done) => fixture.stores.quarantine(fixture.directory, done));
       await put(1, ['a', '1']);
       await close();
-      const [first, none] = [await aside(), await aside()];
+      const [first, none] = [await quarantine(), await quarantine()];
       store = await open();
-      expect([...all(1), none]).to.deep.equal([null]);
+      expect([...allRows(1), none]).to.deep.equal([null]);
       await put(1, ['a', '2']);
       await close();
-      const second = await aside();
+      const second = await quarantine();
       expect(first).not.to.equal(second);
       const found = [];
-      for (const folder of [first, second]) {
-        store = await under.call<StateStore>((done) =>
-          under.stores.open(folder ?? '', done as Callback<StateStore | null>),
+      for (const directory of [first, second]) {
+        store = await fixture.call<StateStore>((done) =>
+          fixture.stores.open(directory ?? '', done as Callback<StateStore | null>),
         );
-        found.push(...all(1));
+        found.push(...allRows(1));
         await close();
       }
       store = await open();
@@ -384,10 +385,10 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       let first = 0;
       const models = new Map<number, Map<string, string>[]>();
       const check = (from: number, model: readonly Map<string, string>[]) => {
-        const held = model.map((_, space) =>
+        const stored = model.map((_, space) =>
           rowsOf(from + space).map(({ key, value }) => [key.toString('latin1'), value.toString()]),
         );
-        expect(held).to.deep.equal(model.map((map) => [...map].sort(([a], [b]) => (a < b ? -1 : 1))));
+        expect(stored).to.deep.equal(model.map((map) => [...map].sort(([a], [b]) => (a < b ? -1 : 1))));
       };
       await fc.assert(
         fc.asyncProperty(fc.array(step, { maxLength: 5 }), async (steps) => {
@@ -396,10 +397,13 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
           for (const { entries, after } of steps) {
             const write = store.begin();
             for (const [space, rows] of entries) {
-              write.add(first + space, pack(rows.map(([at, value]) => [Buffer.from(at, 'latin1'), value] as const)));
-              for (const [at, value] of rows)
-                if (value === null) model[space]?.delete(at);
-                else model[space]?.set(at, value);
+              write.add(
+                first + space,
+                packRows(rows.map(([rowKey, value]) => [Buffer.from(rowKey, 'latin1'), value] as const)),
+              );
+              for (const [rowKey, value] of rows)
+                if (value === null) model[space]?.delete(rowKey);
+                else model[space]?.set(rowKey, value);
             }
             await commit(write);
             if (after !== 'drop') continue;

@@ -7,11 +7,11 @@ import { realFileSystem } from '../../node/world/real-files.js';
 const ROWS = 200_000;
 
 /** The thread that writes is in the middle of its transaction by then. */
-const BEGUN_MS = 50;
+const EXIT_DELAY_MS = 50;
 
-const [, , folder = '', way] = process.argv;
+const [, , directory = '', exitMode] = process.argv;
 
-createLmdbStores(realFileSystem).open(folder, (error, store) => {
+createLmdbStores(realFileSystem).open(directory, (error, store) => {
   if (store === null) throw error;
   const write = store.begin();
   const rows = new RowPacker(ROWS * 80);
@@ -26,9 +26,9 @@ createLmdbStores(realFileSystem).open(folder, (error, store) => {
     write.commit({ group: 'g', bytes: Buffer.from('new') }, () => process.stdout.write('committed\n'));
     setTimeout(() => {
       process.stdout.write('writing\n');
-      if (way === 'throw') throw new Error('simulated node failure');
-      if (way === 'kill') process.kill(process.pid, 'SIGKILL');
+      if (exitMode === 'throw') throw new Error('simulated node failure');
+      if (exitMode === 'kill') process.kill(process.pid, 'SIGKILL');
       process.exit(3);
-    }, BEGUN_MS);
+    }, EXIT_DELAY_MS);
   });
 });

@@ -6,10 +6,10 @@ import { NOTIFY_INTERVAL_MS_MIN, ReducerStore } from '../../tui/session/store.js
 import { totalRates } from '../../tui/session/work.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { downEvent, leaderState, okReply, statusEvent, upEvent } from '../terminal/screen-world.js';
-import { type Watched, watched } from './watched-screen.js';
+import { type HeadlessScreen, healthyScreen } from './watched-screen.js';
 
 describe('screen store', () => {
-  const counting = (clock: FakeClock) => {
+  const createCounterStore = (clock: FakeClock) => {
     const store = new ReducerStore(0, (sum: number, change: number) => sum + change, clock);
     const seen: number[] = [];
     store.subscribe(() => seen.push(store.get()));
@@ -17,7 +17,7 @@ describe('screen store', () => {
   };
 
   it('notifies subscribers immediately of key presses and replies', () => {
-    const { store, seen } = counting(new FakeClock());
+    const { store, seen } = createCounterStore(new FakeClock());
     store.dispatch(1);
     store.dispatch(1, 'now');
     expect(seen).to.deep.equal([1, 2]);
@@ -25,7 +25,7 @@ describe('screen store', () => {
 
   it('coalesces data updates into at most one notification per 100 ms', () => {
     const clock = new FakeClock();
-    const { store, seen } = counting(clock);
+    const { store, seen } = createCounterStore(clock);
     for (let nth = 0; nth < 50; nth++) {
       store.dispatch(1, 'soon');
       clock.advance(NOTIFY_INTERVAL_MS_MIN / 10);
@@ -37,7 +37,7 @@ describe('screen store', () => {
 
   it('includes pending deferred updates in an immediate notification', () => {
     const clock = new FakeClock();
-    const { store, seen } = counting(clock);
+    const { store, seen } = createCounterStore(clock);
     store.dispatch(1);
     store.dispatch(1, 'soon');
     store.dispatch(1, 'now');
@@ -47,7 +47,7 @@ describe('screen store', () => {
 
   it('does not notify if nothing changed, and leaves no timer after it is closed', () => {
     const clock = new FakeClock();
-    const { store, seen } = counting(clock);
+    const { store, seen } = createCounterStore(clock);
     store.dispatch(0);
     store.dispatch(5, 'soon');
     store.close();
@@ -57,17 +57,17 @@ describe('screen store', () => {
 });
 
 describe('limits of the screen state', () => {
-  const output = (screen: Watched, change: Extract<ScreenAction, { kind: 'output' }>['change']) =>
+  const dispatchOutput = (screen: HeadlessScreen, change: Extract<ScreenAction, { kind: 'output' }>['change']) =>
     screen.store.dispatch({ kind: 'output', change });
 
   it('keeps a bounded number of events, output entries and nodes', () => {
-    const screen = watched();
+    const screen = healthyScreen();
     for (let nth = 0; nth < SCREEN_LIMITS.feed_events_max; nth++)
       for (const space of ['low', 'ok'] as const)
-        screen.tell({ kind: 'status', node: 'n3', whole: false, state: { space } });
+        screen.observe({ kind: 'status', node: 'n3', whole: false, state: { space } });
     for (let nth = 0; nth < SCREEN_LIMITS.output_entries_max + 9; nth++)
-      output(screen, { do: 'note', text: `${nth}`, tone: 'plain' });
-    for (let nth = 0; nth < 200; nth++) screen.tell(upEvent(`x${nth}`));
+      dispatchOutput(screen, { do: 'note', text: `${nth}`, tone: 'plain' });
+    for (let nth = 0; nth < 200; nth++) screen.observe(upEvent(`x${nth}`));
     const { feed, output: entries, nodes } = screen.state;
     expect(feed).to.have.lengthOf(SCREEN_LIMITS.feed_events_max);
     expect(entries).to.have.lengthOf(SCREEN_LIMITS.output_entries_max);
@@ -76,12 +76,12 @@ describe('limits of the screen state', () => {
   });
 
   it('keeps results up to a memory limit, and always keeps the newest result', () => {
-    const screen = watched();
+    const screen = healthyScreen();
     const body = 'x'.repeat(SCREEN_LIMITS.output_bytes_max / 8);
     for (let nth = 0; nth < 20; nth++) {
       const id = screen.state.nextId;
-      output(screen, { do: 'queued', id, line: `dequeue ${nth}` });
-      output(screen, {
+      dispatchOutput(screen, { do: 'queued', id, line: `dequeue ${nth}` });
+      dispatchOutput(screen, {
         do: 'replied',
         id,
         reply: okReply('dequeue', nth < 19 ? body : [body, body, body, body, body, body]),
@@ -94,36 +94,36 @@ describe('limits of the screen state', () => {
   });
 
   it('keeps a bounded number of request rate samples per node', () => {
-    const screen = watched();
+    const screen = healthyScreen();
     for (let nth = 1; nth < 50; nth++)
-      screen.tell(statusEvent('n1', { s0: leaderState('n1') }, { served: nth * 20 })).pass(1000);
+      screen.observe(statusEvent('n1', { s0: leaderState('n1') }, { served: nth * 20 })).advance(1000);
     expect(screen.state.work['n1']?.rates).to.have.lengthOf(30);
     expect(totalRates(screen.state).at(-1)).to.equal(20);
   });
 
   it('assigns a unique ID to every event and output entry', () => {
-    const screen = watched();
-    output(screen, { do: 'queued', id: screen.state.nextId, line: 'log' });
-    screen.tell(downEvent('n3', 'gone'));
-    output(screen, { do: 'note', text: 'x', tone: 'plain' });
-    const ids = [...screen.state.feed, ...screen.state.output].map((each) => each.id);
+    const screen = healthyScreen();
+    dispatchOutput(screen, { do: 'queued', id: screen.state.nextId, line: 'log' });
+    screen.observe(downEvent('n3', 'gone'));
+    dispatchOutput(screen, { do: 'note', text: 'x', tone: 'plain' });
+    const ids = [...screen.state.feed, ...screen.state.output].map((item) => item.id);
     expect(new Set(ids)).to.have.lengthOf(ids.length);
   });
 });
 
 describe('command output on the screen', () => {
   it('tracks a command from queued through running to done', () => {
-    const screen = watched();
+    const screen = healthyScreen();
     const id = screen.state.nextId;
-    const forms: string[] = [];
+    const states: string[] = [];
     const change = (change: Extract<ScreenAction, { kind: 'output' }>['change']) => {
       screen.store.dispatch({ kind: 'output', change });
-      forms.push(screen.state.output.map((entry) => entry.form).join());
+      states.push(screen.state.output.map((entry) => entry.form).join());
     };
     change({ do: 'queued', id, line: 'dequeue' });
     change({ do: 'started', id });
     change({ do: 'given-up', id });
     change({ do: 'replied', id, reply: okReply('dequeue', 41) });
-    expect(forms).to.deep.equal(['queued', 'running', 'running', 'done']);
+    expect(states).to.deep.equal(['queued', 'running', 'running', 'done']);
   });
 });

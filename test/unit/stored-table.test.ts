@@ -7,37 +7,37 @@ import { numberRow, type RowCodec } from '../../node/services/stored-table.js';
 import type { Table } from '../../node/services/table.js';
 import { BadRow, Tables } from '../../node/services/tables.js';
 import { u32 } from '../../protocol/fields.js';
-import { feedRows, StrictTables, unpacked } from './strict-tables.js';
+import { loadRows, StrictTables, unpackRows } from './strict-tables.js';
 
 /** A value that changes in place. */
 interface Box {
   n: number;
 }
 
-const BOX: RowCodec<unknown, Box> = { pack: ({ n }) => n, unpack: (packed) => ({ n: u32.check(packed) }) };
+const BOX_FORMAT: RowCodec<unknown, Box> = { pack: ({ n }) => n, unpack: (packed) => ({ n: u32.check(packed) }) };
 
 /** Tables with one table, and words for what is told of it: '+key' for a row, '-key' for one that is gone. */
-function boxes(tables: Tables = new StrictTables()) {
-  const table = tables.open('boxes', numberKey, BOX);
-  const told = (cut: CheckpointView, bytes_max = 1 << 20): string[] => {
-    const words: string[] = [];
+function createBoxTable(tables: Tables = new StrictTables()) {
+  const table = tables.open('boxes', numberKey, BOX_FORMAT);
+  const readView = (cut: CheckpointView, bytes_max = 1 << 20): string[] => {
+    const changes: string[] = [];
     for (let slice = cut.next(bytes_max); slice !== null; slice = cut.next(bytes_max))
-      for (const [key, value] of unpacked(slice)) {
+      for (const [key, value] of unpackRows(slice)) {
         const number = numberKey.decode(Buffer.from(key, 'hex').subarray('boxes'.length + 1));
-        words.push(`${value === null ? '-' : '+'}${number}`);
+        changes.push(`${value === null ? '-' : '+'}${number}`);
       }
-    return words;
+    return changes;
   };
   return {
     tables,
     table,
-    told,
+    readView,
     /** A whole cut. */
     cut: (): string[] => {
       const cut = tables.beginCheckpoint();
-      const words = told(cut);
+      const changes = readView(cut);
       cut.onFlushed();
-      return words;
+      return changes;
     },
     change: (key: number, n: number) => {
       const box = table.get(key);
@@ -50,7 +50,7 @@ function boxes(tables: Tables = new StrictTables()) {
 
 describe('checkpoint view of a table', () => {
   it('includes each new row only once', () => {
-    const { table, cut } = boxes();
+    const { table, cut } = createBoxTable();
     for (const key of [3, 1, 2]) table.put(key, { n: key });
     expect(cut()).to.deep.equal(['+1', '+2', '+3']);
     expect(cut()).to.deep.equal([]);
@@ -59,7 +59,7 @@ describe('checkpoint view of a table', () => {
   });
 
   it('includes rows that were replaced or modified in place', () => {
-    const { table, cut, change } = boxes();
+    const { table, cut, change } = createBoxTable();
     for (const key of [1, 2, 3]) table.put(key, { n: key });
     cut();
     table.put(1, { n: 9 });
@@ -68,7 +68,7 @@ describe('checkpoint view of a table', () => {
   });
 
   it('includes a deletion only if the state store has the row', () => {
-    const { table, cut } = boxes();
+    const { table, cut } = createBoxTable();
     table.put(1, { n: 1 });
     table.put(2, { n: 2 });
     table.delete(2);
@@ -81,7 +81,7 @@ describe('checkpoint view of a table', () => {
   });
 
   it('includes only the final state of a row that was deleted and inserted again', () => {
-    const { table, cut } = boxes();
+    const { table, cut } = createBoxTable();
     table.put(1, { n: 1 });
     cut();
     table.delete(1);
@@ -94,41 +94,41 @@ describe('checkpoint view of a table', () => {
   });
 
   it("returns each row as of the view's creation, even if the row changes before it is read", () => {
-    const { tables, table, told, cut, change } = boxes();
+    const { tables, table, readView, cut, change } = createBoxTable();
     for (const key of [1, 2, 3, 4]) table.put(key, { n: key });
     cut();
     for (const key of [1, 2, 3]) change(key, 10);
     table.delete(4);
-    const under = tables.beginCheckpoint();
+    const openView = tables.beginCheckpoint();
     change(1, 11);
     table.delete(2);
     table.put(3, { n: 11 });
     table.put(4, { n: 11 });
     table.put(5, { n: 11 });
-    expect(told(under)).to.deep.equal(['+1', '+2', '+3', '-4']);
-    under.onFlushed();
+    expect(readView(openView)).to.deep.equal(['+1', '+2', '+3', '-4']);
+    openView.onFlushed();
     expect(cut()).to.deep.equal(['+1', '-2', '+3', '+4', '+5']);
   });
 
   it('treats a row of the current view as stored if the row is deleted while the view is read', () => {
-    const { tables, table, told, cut } = boxes();
+    const { tables, table, readView, cut } = createBoxTable();
     table.put(1, { n: 1 });
-    const under = tables.beginCheckpoint();
+    const openView = tables.beginCheckpoint();
     table.delete(1);
     table.put(2, { n: 2 });
     table.delete(2);
-    expect(told(under)).to.deep.equal(['+1']);
-    under.onFlushed();
+    expect(readView(openView)).to.deep.equal(['+1']);
+    openView.onFlushed();
     expect(cut()).to.deep.equal(['-1']);
   });
 
   it('allows one view at a time, which must be read completely before it is flushed', () => {
-    const { tables, table, told } = boxes();
+    const { tables, table, readView } = createBoxTable();
     table.put(1, { n: 1 });
     const cut = tables.beginCheckpoint();
     expect(() => tables.beginCheckpoint()).to.throw('before the previous one was flushed');
     expect(() => cut.onFlushed()).to.throw('before all its rows were read');
-    told(cut);
+    readView(cut);
     cut.onFlushed();
     tables.beginCheckpoint();
   });
@@ -146,21 +146,21 @@ describe('checkpoint view of a table', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 200, size: 'max' }), (steps) => {
         let strict = new StrictTables();
-        let group = boxes(strict);
+        let group = createBoxTable(strict);
         let cut: CheckpointView | undefined;
-        steps.forEach(([what, n], i) => {
-          if (what === 'put') group.table.put(n, { n: i });
-          else if (what === 'change') group.change(n, i);
-          else if (what === 'delete') group.table.delete(n);
-          else if (what === 'cut') cut ??= strict.beginCheckpoint();
-          else if (what === 'next' && cut?.next(n) === null) {
+        steps.forEach(([action, n], i) => {
+          if (action === 'put') group.table.put(n, { n: i });
+          else if (action === 'change') group.change(n, i);
+          else if (action === 'delete') group.table.delete(n);
+          else if (action === 'cut') cut ??= strict.beginCheckpoint();
+          else if (action === 'next' && cut?.next(n) === null) {
             cut.onFlushed();
             cut = undefined;
-          } else if (what === 'restart') {
+          } else if (action === 'restart') {
             const { store } = strict;
             strict = new StrictTables();
-            group = boxes(strict);
-            feedRows(store, strict);
+            group = createBoxTable(strict);
+            loadRows(store, strict);
             cut = undefined;
           }
         });
@@ -189,9 +189,9 @@ describe('checkpoint view of a table', () => {
     expect(sizes.slice(0, -1).every((size) => size >= 4096)).to.equal(true);
   });
 
-  for (const during of [0, 300])
-    it(`stays correct when blocks are split and merged, with ${during} rows inserted while the view is read`, () => {
-      const { table, tables, cut, change, told } = boxes();
+  for (const insertCount of [0, 300])
+    it(`stays correct when blocks are split and merged, with ${insertCount} rows inserted while the view is read`, () => {
+      const { table, tables, cut, change, readView } = createBoxTable();
       for (let key = 0; key < 1000; key++) table.put(10 * key, { n: key });
       cut();
       change(20, 1);
@@ -202,33 +202,33 @@ describe('checkpoint view of a table', () => {
       change(9980, 2);
       for (let key = 3; key < 990; key++) table.delete(10 * key);
       for (let key = 0; key < 600; key++) table.delete(10 * key + 5);
-      const under = tables.beginCheckpoint();
-      for (let key = 0; key < during; key++) table.put(10 * key + 5, { n: key });
-      expect(told(under, 1000)).to.include('+9980');
-      under.onFlushed();
-      expect(cut()).to.have.length(during);
+      const openView = tables.beginCheckpoint();
+      for (let key = 0; key < insertCount; key++) table.put(10 * key + 5, { n: key });
+      expect(readView(openView, 1000)).to.include('+9980');
+      openView.onFlushed();
+      expect(cut()).to.have.length(insertCount);
     });
 
   it('scans a large table incrementally, and skips unchanged blocks', () => {
-    const { tables, table, told, cut, change } = boxes(new Tables());
+    const { tables, table, readView, cut, change } = createBoxTable(new Tables());
     for (let key = 0; key < 100_000; key++) table.put(key, { n: 0 });
     cut();
     change(99_999, 1);
-    expect(told(tables.beginCheckpoint()), 'clean blocks are skipped in one call').to.deep.equal(['+99999']);
-    const other = boxes(new Tables());
+    expect(readView(tables.beginCheckpoint()), 'clean blocks are skipped in one call').to.deep.equal(['+99999']);
+    const other = createBoxTable(new Tables());
     for (let key = 0; key < 100_000; key++) other.table.put(key, { n: 0 });
     other.cut();
     other.change(99_999, 1);
-    const under = other.tables.beginCheckpoint();
+    const openView = other.tables.beginCheckpoint();
     // Whatever changes after the cut is in the same blocks, and not of the cut.
     for (let key = 0; key < 99_999; key++) other.change(key, 2);
     let empty = 0;
-    while (under.next(1 << 20)?.length === 0) empty++;
+    while (openView.next(1 << 20)?.length === 0) empty++;
     expect(empty).to.be.within(2, 20);
   });
 
   it('tracks the row count and the approximate size of changed rows', () => {
-    const { tables, table, cut, change } = boxes();
+    const { tables, table, cut, change } = createBoxTable();
     expect([table.size, tables.dirtyBytes]).to.deep.equal([0, 0]);
     for (let key = 0; key < 100; key++) table.put(key, { n: 1_000_000 });
     expect(table.size).to.equal(100);
@@ -236,18 +236,18 @@ describe('checkpoint view of a table', () => {
     cut();
     expect(tables.dirtyBytes).to.equal(0);
     change(1, 2);
-    const one = tables.dirtyBytes;
-    expect(one).to.be.greaterThan(0);
+    const single = tables.dirtyBytes;
+    expect(single).to.be.greaterThan(0);
     change(1, 3);
-    expect(tables.dirtyBytes, 'counted once').to.equal(one);
+    expect(tables.dirtyBytes, 'counted once').to.equal(single);
     table.delete(1);
     table.delete(2);
-    expect(tables.dirtyBytes).to.equal(2 * one);
+    expect(tables.dirtyBytes).to.equal(2 * single);
     table.put(200, { n: 1 });
     table.delete(200);
-    expect(tables.dirtyBytes, 'left no trace').to.equal(2 * one);
+    expect(tables.dirtyBytes, 'left no trace').to.equal(2 * single);
     table.put(1, { n: 1 });
-    expect(tables.dirtyBytes, 'a row that is deleted and inserted again counts once').to.equal(2 * one);
+    expect(tables.dirtyBytes, 'a row that is deleted and inserted again counts once').to.equal(2 * single);
   });
 });
 
@@ -262,35 +262,35 @@ describe('tables of a Raft group', () => {
       table.put('x', 1);
     }
     const slice = tables.beginCheckpoint().next(1000) ?? Buffer.alloc(0);
-    const keys = unpacked(slice).map(([key]) => Buffer.from(key, 'hex').toString('latin1'));
+    const keys = unpackRows(slice).map(([key]) => Buffer.from(key, 'hex').toString('latin1'));
     expect(keys).to.deep.equal(['a\0x\0', 'a\0y\0', 'b\0x\0', 'b\0y\0', 'b.c\0x\0', 'b.c\0y\0']);
   });
 
   it('have equal fingerprints exactly if they have equal rows', () => {
     const tables = [new Tables(), new Tables()] as const;
-    const [a, b] = tables.map((one) => open(one, 'a', 'b')) as [Table<string, number>[], Table<string, number>[]];
-    const same = (): boolean => tables[0].fingerprint() === tables[1].fingerprint();
+    const [a, b] = tables.map((single) => open(single, 'a', 'b')) as [Table<string, number>[], Table<string, number>[]];
+    const haveSameFingerprint = (): boolean => tables[0].fingerprint() === tables[1].fingerprint();
     a[0]?.put('x', 1);
-    expect(same()).to.equal(false);
+    expect(haveSameFingerprint()).to.equal(false);
     b[1]?.put('x', 1);
-    expect(same(), 'in another table').to.equal(false);
+    expect(haveSameFingerprint(), 'in another table').to.equal(false);
     b[1]?.delete('x');
     b[0]?.put('x', 2);
-    expect(same(), 'another value').to.equal(false);
+    expect(haveSameFingerprint(), 'another value').to.equal(false);
     b[0]?.put('x', 1);
-    expect(same()).to.equal(true);
+    expect(haveSameFingerprint()).to.equal(true);
   });
 
   it('load stored rows without marking them as changed', () => {
     const before = new StrictTables();
-    const form = tupleKey('string', 'number');
-    before.open('t', form, numberRow).put(['a', 1], 7);
+    const keyFormat = tupleKey('string', 'number');
+    before.open('t', keyFormat, numberRow).put(['a', 1], 7);
     const cut = before.beginCheckpoint();
     while (cut.next(1000) !== null);
     cut.onFlushed();
     const after = new StrictTables();
-    const table = after.open('t', form, numberRow);
-    feedRows(before.store, after);
+    const table = after.open('t', keyFormat, numberRow);
+    loadRows(before.store, after);
     expect(table.get(['a', 1])).to.equal(7);
     expect(after.fingerprint()).to.equal(before.fingerprint());
     expect(after.dirtyBytes).to.equal(0);

@@ -18,8 +18,10 @@ import { encode } from '../../protocol/codec.js';
 export type StoreRows = ReadonlyMap<string, string>;
 
 /** How the keys of messages begin, in hex. */
-const STORES = [MESSAGES_TABLE, VALUES_TABLE, DEDUP_IDS_TABLE].map((name) => keyPrefixOf(name).toString('hex'));
-const isMessage = (key: string) => STORES.some((store) => key.startsWith(store));
+const MESSAGE_PREFIXES = [MESSAGES_TABLE, VALUES_TABLE, DEDUP_IDS_TABLE].map((name) =>
+  keyPrefixOf(name).toString('hex'),
+);
+const isMessage = (key: string) => MESSAGE_PREFIXES.some((store) => key.startsWith(store));
 
 /** Tables of a group. */
 export class StrictTables extends Tables {
@@ -47,17 +49,17 @@ export class StrictTables extends Tables {
     return super.loadRow(key, value);
   }
 
-  override beginCheckpoint(): StrictCut {
+  override beginCheckpoint(): StrictCheckpointView {
     this.check();
     const rows = new Map(hexRows(this.rows()));
-    return new StrictCut(super.beginCheckpoint(), this.store, rows, (store) => {
+    return new StrictCheckpointView(super.beginCheckpoint(), this.store, rows, (store) => {
       this.store = store;
     });
   }
 }
 
 /** Gives all rows to the tables of a machine that has none. */
-export function feedRows(rows: StoreRows, machine: Pick<Tables, 'loadRow'>): void {
+export function loadRows(rows: StoreRows, machine: Pick<Tables, 'loadRow'>): void {
   for (const key of [...rows.keys()].sort())
     machine.loadRow(Buffer.from(key, 'hex'), Buffer.from(rows.get(key) ?? '', 'hex'));
 }
@@ -68,7 +70,7 @@ export function rowsOf(tables: Tables): StoreRows {
 }
 
 /** A cut whose rows are known from its beginning. */
-class StrictCut extends CheckpointView {
+class StrictCheckpointView extends CheckpointView {
   readonly #inner: CheckpointView;
   readonly #rows: StoreRows;
   readonly #before: StoreRows;
@@ -88,7 +90,7 @@ class StrictCut extends CheckpointView {
   override next(bytes_max: number): Buffer | null {
     const slice = this.#inner.next(bytes_max);
     if (slice === null) this.#compare();
-    else for (const [key, value] of unpacked(slice)) this.#told(key, value);
+    else for (const [key, value] of unpackRows(slice)) this.#checkRow(key, value);
     return slice;
   }
 
@@ -97,23 +99,25 @@ class StrictCut extends CheckpointView {
     this.#done(this.#store);
   }
 
-  #told(key: string, value: string | null): void {
-    if (key <= this.#last) throw new Error(`${named(key)} is out of order after ${named(this.#last)}`);
+  #checkRow(key: string, value: string | null): void {
+    if (key <= this.#last) throw new Error(`${formatKey(key)} is out of order after ${formatKey(this.#last)}`);
     this.#last = key;
     if (!isMessage(key) && (this.#rows.get(key) ?? null) !== value)
-      throw new Error(`${named(key)} differs from its value when the checkpoint view was created`);
+      throw new Error(`${formatKey(key)} differs from its value when the checkpoint view was created`);
     if (value !== null) this.#store.set(key, value);
-    else if (!this.#before.has(key)) throw new Error(`${named(key)} has a tombstone, but was never in the state store`);
+    else if (!this.#before.has(key))
+      throw new Error(`${formatKey(key)} has a tombstone, but was never in the state store`);
     else this.#store.delete(key);
   }
 
   #compare(): void {
-    const store = withMessagesAlike(this.#store);
+    const store = normalizeMessageRows(this.#store);
     for (const [key, value] of this.#rows)
-      if (store.get(key) !== value) throw new Error(`${named(key)} changed, but is missing from the checkpoint view`);
+      if (store.get(key) !== value)
+        throw new Error(`${formatKey(key)} changed, but is missing from the checkpoint view`);
     for (const key of store.keys())
       if (!this.#rows.has(key))
-        throw new Error(`${named(key)} was deleted, but has no tombstone in the checkpoint view`);
+        throw new Error(`${formatKey(key)} was deleted, but has no tombstone in the checkpoint view`);
   }
 }
 
@@ -122,9 +126,9 @@ class StrictTable<K, V> extends StoredTable<K, V> {
   readonly #key: KeyCodec<K>;
   readonly #row: RowCodec<K, V>;
   /** Rows as they were when this generation began, or when they were put. */
-  #known = new Map<string, string>();
+  #knownRows = new Map<string, string>();
   /** Rows that were touched, put or deleted in this generation. */
-  readonly #announced = new Set<string>();
+  readonly #touchedKeys = new Set<string>();
 
   constructor(key: KeyCodec<K>, row: RowCodec<K, V>) {
     super(key, row);
@@ -133,59 +137,59 @@ class StrictTable<K, V> extends StoredTable<K, V> {
   }
 
   override put(key: K, value: V): void {
-    this.#announce(key);
+    this.#markTouched(key);
     super.put(key, value);
   }
 
   override touch(key: K): void {
-    this.#announce(key);
+    this.#markTouched(key);
     super.touch(key);
   }
 
   override delete(key: K): boolean {
-    this.#announce(key);
+    this.#markTouched(key);
     return super.delete(key);
   }
 
   override load(key: Buffer, value: Buffer): void {
     super.load(key, value);
-    this.#known.set(key.toString('hex'), value.toString('hex'));
+    this.#knownRows.set(key.toString('hex'), value.toString('hex'));
   }
 
   override beginCheckpoint(): void {
     super.beginCheckpoint();
-    this.#known = new Map(hexRows(this.rows()));
-    this.#announced.clear();
+    this.#knownRows = new Map(hexRows(this.rows()));
+    this.#touchedKeys.clear();
   }
 
   check(): void {
     for (const [key] of this.scan()) this.#compare(key);
   }
 
-  #announce(key: K): void {
+  #markTouched(key: K): void {
     this.#compare(key);
-    this.#announced.add(this.#key.encode(key).toString('hex'));
+    this.#touchedKeys.add(this.#key.encode(key).toString('hex'));
   }
 
   #compare(key: K): void {
     const hex = this.#key.encode(key).toString('hex');
     const value = this.get(key);
-    if (value === undefined || this.#announced.has(hex)) return;
-    if (encode(this.#row.pack(value)).toString('hex') !== this.#known.get(hex))
-      throw new Error(`the value of ${named(hex)} changed before it was touched`);
+    if (value === undefined || this.#touchedKeys.has(hex)) return;
+    if (encode(this.#row.pack(value)).toString('hex') !== this.#knownRows.get(hex))
+      throw new Error(`the value of ${formatKey(hex)} changed before it was touched`);
   }
 }
 
 /** The same rows, but the messages in rows as a store with no past has them. */
-function withMessagesAlike(store: StoreRows): StoreRows {
-  const alike = new Map([...store].filter(([key]) => !isMessage(key)));
-  for (const name of STORES) {
+function normalizeMessageRows(store: StoreRows): StoreRows {
+  const normalized = new Map([...store].filter(([key]) => !isMessage(key)));
+  for (const name of MESSAGE_PREFIXES) {
     const messages = new MessageStore();
-    for (const key of [...store.keys()].filter((one) => one.startsWith(name)).sort())
+    for (const key of [...store.keys()].filter((candidate) => candidate.startsWith(name)).sort())
       messages.load(Buffer.from(key.slice(name.length), 'hex'), Buffer.from(store.get(key) ?? '', 'hex'));
-    for (const [key, value] of hexRows(messages.rows())) alike.set(name + key, value);
+    for (const [key, value] of hexRows(messages.rows())) normalized.set(name + key, value);
   }
-  return alike;
+  return normalized;
 }
 
 function* hexRows(rows: Iterable<readonly [Buffer, Buffer]>): IterableIterator<[string, string]> {
@@ -193,18 +197,18 @@ function* hexRows(rows: Iterable<readonly [Buffer, Buffer]>): IterableIterator<[
 }
 
 /** The rows of a slice. */
-export function unpacked(slice: Buffer): [string, string | null][] {
+export function unpackRows(slice: Buffer): [string, string | null][] {
   const rows: [string, string | null][] = [];
-  for (let at = 0; at < slice.length; ) {
-    const key = at + 8;
-    const value = key + slice.readUInt32BE(at);
-    const length = slice.readUInt32BE(at + 4);
-    at = length === 0xffffffff ? value : value + length;
-    rows.push([slice.toString('hex', key, value), length === 0xffffffff ? null : slice.toString('hex', value, at)]);
+  for (let offset = 0; offset < slice.length; ) {
+    const key = offset + 8;
+    const value = key + slice.readUInt32BE(offset);
+    const length = slice.readUInt32BE(offset + 4);
+    offset = length === 0xffffffff ? value : value + length;
+    rows.push([slice.toString('hex', key, value), length === 0xffffffff ? null : slice.toString('hex', value, offset)]);
   }
   return rows;
 }
 
-function named(key: string): string {
+function formatKey(key: string): string {
   return JSON.stringify(Buffer.from(key, 'hex').toString('latin1'));
 }

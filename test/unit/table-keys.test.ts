@@ -18,12 +18,12 @@ const string = fc.oneof(
 
 const sign = (n: number): number => Math.sign(n) + 0;
 
-function keepsItsOrder<K>(form: KeyCodec<K>, key: fc.Arbitrary<K>): void {
+function assertOrderPreserved<K>(format: KeyCodec<K>, key: fc.Arbitrary<K>): void {
   fc.assert(
     fc.property(key, key, (a, b) => {
-      const [bytesA, bytesB] = [form.encode(a), form.encode(b)];
-      expect(sign(Buffer.compare(bytesA, bytesB))).to.equal(sign(form.compare(a, b)));
-      expect(form.decode(bytesA)).to.deep.equal(a);
+      const [bytesA, bytesB] = [format.encode(a), format.encode(b)];
+      expect(sign(Buffer.compare(bytesA, bytesB))).to.equal(sign(format.compare(a, b)));
+      expect(format.decode(bytesA)).to.deep.equal(a);
     }),
     { numRuns: 2000 },
   );
@@ -31,21 +31,21 @@ function keepsItsOrder<K>(form: KeyCodec<K>, key: fc.Arbitrary<K>): void {
 
 describe('row key encoding', () => {
   it('preserves order and round-trips for numbers', () => {
-    keepsItsOrder(numberKey, number);
+    assertOrderPreserved(numberKey, number);
   });
 
   it('preserves order and round-trips for strings, including lone surrogates and NUL characters', () => {
-    keepsItsOrder(stringKey, string);
+    assertOrderPreserved(stringKey, string);
   });
 
   it('preserves order and round-trips for pairs of numbers', () => {
-    keepsItsOrder(pairKey, fc.tuple(number, number));
+    assertOrderPreserved(pairKey, fc.tuple(number, number));
   });
 
   it('preserves order and round-trips for tuples that contain strings', () => {
-    keepsItsOrder(tupleKey('string', 'number'), fc.tuple(string, number));
-    keepsItsOrder(tupleKey('string', 'string', 'number'), fc.tuple(string, string, number));
-    keepsItsOrder(tupleKey('number', 'number', 'string'), fc.tuple(number, number, string));
+    assertOrderPreserved(tupleKey('string', 'number'), fc.tuple(string, number));
+    assertOrderPreserved(tupleKey('string', 'string', 'number'), fc.tuple(string, string, number));
+    assertOrderPreserved(tupleKey('number', 'number', 'string'), fc.tuple(number, number, string));
   });
 
   it("never encodes a string as a prefix of another string's encoding", () => {
@@ -63,31 +63,31 @@ describe('row key encoding', () => {
   });
 
   it('rejects a number that is not a non-negative safe integer', () => {
-    for (const wrong of [-1, 0.5, 2 ** 53, Number.NaN, Number.POSITIVE_INFINITY])
-      expect(() => numberKey.encode(wrong)).to.throw(RangeError);
+    for (const invalid of [-1, 0.5, 2 ** 53, Number.NaN, Number.POSITIVE_INFINITY])
+      expect(() => numberKey.encode(invalid)).to.throw(RangeError);
   });
 
   it('decodes only canonical encodings', () => {
-    const form = tupleKey('number', 'string');
+    const format = tupleKey('number', 'string');
     fc.assert(
       fc.property(
         fc.oneof(
           fc.uint8Array({ maxLength: 14 }),
-          fc.tuple(number, string).map((key) => form.encode(key)),
+          fc.tuple(number, string).map((key) => format.encode(key)),
         ),
         fc.nat(13),
         fc.nat(255),
-        (bytes, at, wrong) => {
-          const damaged = Buffer.from(bytes);
-          if (at < damaged.length) damaged[at] = wrong;
+        (bytes, offset, invalid) => {
+          const corrupt = Buffer.from(bytes);
+          if (offset < corrupt.length) corrupt[offset] = invalid;
           let key: readonly [number, string];
           try {
-            key = form.decode(damaged);
+            key = format.decode(corrupt);
           } catch (error) {
             expect(error).to.be.instanceOf(RangeError);
             return;
           }
-          expect(form.encode(key)).to.deep.equal(damaged);
+          expect(format.encode(key)).to.deep.equal(corrupt);
         },
       ),
       { numRuns: 2000 },

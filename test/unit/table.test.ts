@@ -5,7 +5,7 @@ import { type Compare, compareNumbers, comparePairs, compareStrings } from '../.
 import { createIndex, type SortedIndex } from '../../node/services/table.js';
 
 /** The plainest table there can be: every call looks at every row. */
-class Model<K, V> {
+class ReferenceTable<K, V> {
   rows: [K, V][] = [];
   readonly #compare: Compare<K>;
   constructor(compare: Compare<K>) {
@@ -35,21 +35,21 @@ class Model<K, V> {
 type Step<K> = ['put' | 'delete' | 'get', K] | ['scan', K | undefined, K | undefined];
 
 function steps<K>(key: fc.Arbitrary<K>): fc.Arbitrary<Step<K>[]> {
-  const open = fc.option(key, { nil: undefined });
+  const optionalKey = fc.option(key, { nil: undefined });
   const step = fc.oneof(
     { weight: 6, arbitrary: fc.tuple(fc.constant('put' as const), key) },
     { weight: 4, arbitrary: fc.tuple(fc.constant('delete' as const), key) },
     { weight: 2, arbitrary: fc.tuple(fc.constant('get' as const), key) },
-    { weight: 1, arbitrary: fc.tuple(fc.constant('scan' as const), open, open) },
+    { weight: 1, arbitrary: fc.tuple(fc.constant('scan' as const), optionalKey, optionalKey) },
   );
   return fc.array(step, { maxLength: 200 });
 }
 
-function behavesAsItsModel<K>(compare: Compare<K>, key: fc.Arbitrary<K>): void {
+function assertMatchesModel<K>(compare: Compare<K>, key: fc.Arbitrary<K>): void {
   fc.assert(
     fc.property(steps(key), (list) => {
       const table = createIndex<K, number>(compare);
-      const model = new Model<K, number>(compare);
+      const model = new ReferenceTable<K, number>(compare);
       list.forEach((step, i) => {
         if (step[0] === 'put') {
           table.put(step[1], i);
@@ -67,11 +67,11 @@ function behavesAsItsModel<K>(compare: Compare<K>, key: fc.Arbitrary<K>): void {
 }
 
 /** A permutation of 0 to n - 1, the same every time: `step` and `n` have no common factor. */
-function* scattered(n: number, step: number): Generator<number> {
+function* permutation(n: number, step: number): Generator<number> {
   for (let i = 0; i < n; i++) yield (i * step) % n;
 }
 
-function filled(keys: Iterable<number>): SortedIndex<number, string> {
+function createTable(keys: Iterable<number>): SortedIndex<number, string> {
   const table = createIndex<number, string>(compareNumbers);
   for (const key of keys) table.put(key, `v${key}`);
   return table;
@@ -84,15 +84,15 @@ const range = (from: number, to: number): number[] => Array.from({ length: to - 
 
 describe('in-memory table', () => {
   it('behaves like a sorted list of rows with number keys', () => {
-    behavesAsItsModel(compareNumbers, fc.integer({ min: -60, max: 60 }));
+    assertMatchesModel(compareNumbers, fc.integer({ min: -60, max: 60 }));
   });
 
   it('behaves like a sorted list of rows with string keys', () => {
-    behavesAsItsModel(compareStrings, fc.string({ maxLength: 2, unit: 'binary' }));
+    assertMatchesModel(compareStrings, fc.string({ maxLength: 2, unit: 'binary' }));
   });
 
   it('behaves like a sorted list of rows with pairs as keys', () => {
-    behavesAsItsModel<readonly [number, number]>(comparePairs, fc.tuple(fc.nat(8), fc.nat(8)));
+    assertMatchesModel<readonly [number, number]>(comparePairs, fc.tuple(fc.nat(8), fc.nat(8)));
   });
 
   it('orders strings by code units, regardless of the locale', () => {
@@ -102,8 +102,8 @@ describe('in-memory table', () => {
   });
 
   it('keeps rows sorted across many blocks for any insertion order', () => {
-    for (const keys of [range(0, 20_000), range(0, 20_000).reverse(), [...scattered(20_000, 7919)]]) {
-      const table = filled(keys);
+    for (const keys of [range(0, 20_000), range(0, 20_000).reverse(), [...permutation(20_000, 7919)]]) {
+      const table = createTable(keys);
       expect(table.size).to.equal(20_000);
       expect(keysOf(table)).to.deep.equal(range(0, 20_000));
       expect(keysOf(table, 511, 514)).to.deep.equal([511, 512, 513]);
@@ -112,19 +112,19 @@ describe('in-memory table', () => {
   });
 
   it('deletes rows in any order without affecting other rows', () => {
-    const table = filled(range(0, 20_000));
-    for (const key of scattered(20_000, 7919)) if (key % 100 !== 0) expect(table.delete(key)).to.equal(true);
+    const table = createTable(range(0, 20_000));
+    for (const key of permutation(20_000, 7919)) if (key % 100 !== 0) expect(table.delete(key)).to.equal(true);
     expect(keysOf(table)).to.deep.equal(range(0, 200).map((i) => i * 100));
     expect(table.get(500)).to.equal('v500');
     expect(table.get(501)).to.equal(undefined);
-    for (const key of scattered(200, 77)) table.delete(key * 100);
+    for (const key of permutation(200, 77)) table.delete(key * 100);
     expect(table.size).to.equal(0);
     expect(table.first()).to.equal(undefined);
     expect(keysOf(table)).to.deep.equal([]);
   });
 
   it('allows deleting the current and the next row during a scan', () => {
-    const table = filled(range(0, 3000));
+    const table = createTable(range(0, 3000));
     const seen: number[] = [];
     for (const [key] of table.scan()) {
       seen.push(key);
@@ -136,7 +136,7 @@ describe('in-memory table', () => {
   });
 
   it('includes in a scan the rows inserted after its position, but not those inserted before it', () => {
-    const table = filled([10, 20, 30]);
+    const table = createTable([10, 20, 30]);
     const seen: number[] = [];
     for (const [key] of table.scan(undefined, 100)) {
       seen.push(key);

@@ -4,10 +4,10 @@ import { expect } from 'chai';
 import { formatAddress, parseAddress } from '../../protocol/address.js';
 import type { Listener, Socket } from '../../protocol/env.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { envCompliance } from './env-compliance.js';
+import { describeEnvCompliance } from './env-compliance.js';
 import { Loopback } from './loopback.js';
 
-envCompliance('real', () => ({
+describeEnvCompliance('real', () => ({
   env: realEnv(),
   address: '127.0.0.1:0',
   async until(condition) {
@@ -15,15 +15,15 @@ envCompliance('real', () => ({
   },
 }));
 
-envCompliance('simulated', () => {
+describeEnvCompliance('simulated', () => {
   const env = new Loopback();
   return {
     env,
     address: '127.0.0.1:0',
     async until(condition) {
-      for (let turns = 0; !condition(); turns++) {
-        if (turns > 1000) throw new Error('condition not met within 1,000 ms');
-        env.pass(1);
+      for (let elapsed_ms = 0; !condition(); elapsed_ms++) {
+        if (elapsed_ms > 1000) throw new Error('condition not met within 1,000 ms');
+        env.advance(1);
       }
     },
   };
@@ -67,10 +67,10 @@ describe('real network', () => {
       network.connect('nowhere', { open() {}, data() {}, drain() {}, close: resolve });
     });
     expect(closed?.message).to.match(/invalid address/);
-    const refused = await new Promise<Error | null>((resolve) => {
+    const listenError = await new Promise<Error | null>((resolve) => {
       network.listen('nowhere', () => ({ open() {}, data() {}, drain() {}, close() {} }), resolve);
     });
-    expect(refused?.message).to.match(/invalid address/);
+    expect(listenError?.message).to.match(/invalid address/);
   });
 
   it('connects to an IPv6 address', async () => {

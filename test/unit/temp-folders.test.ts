@@ -4,13 +4,13 @@ import { createTempDirectory } from '../../tui/cluster/temp-folders.js';
 
 describe('directory of a temporary cluster', () => {
   it('fails with START_FAILED and names the path if TMPDIR does not exist', () => {
-    const named = process.env['TMPDIR'];
+    const previousTmpdir = process.env['TMPDIR'];
     Object.assign(process.env, { TMPDIR: '/nowhere' });
     try {
       expect(createTempDirectory).to.throw('/nowhere').with.property('code', 'START_FAILED');
     } finally {
-      if (named === undefined) delete process.env['TMPDIR'];
-      else Object.assign(process.env, { TMPDIR: named });
+      if (previousTmpdir === undefined) delete process.env['TMPDIR'];
+      else Object.assign(process.env, { TMPDIR: previousTmpdir });
     }
   });
 });

@@ -29,20 +29,20 @@ import { TargetSelection } from '../../tui/session/view.js';
 import { GrantedLocks } from './granted-locks.js';
 
 /** One thing that was asked of the cluster. */
-export interface Asked {
+export interface RecordedRequest {
   readonly name: string;
   readonly argument: unknown;
   readonly options: OperationOptions | undefined;
 }
 
 /** Answers by the name of an operation or admin word: a value, an error, or a function of the question. */
-export type Answers = Record<string, unknown>;
+export type PresetResponses = Record<string, unknown>;
 
 /** A cluster of the nodes n1, n2, n3. */
 export class FakeCluster implements Cluster {
   readonly clientId = 'test';
   readonly session = { id: 7, state: 'open' } as const;
-  readonly asked: Asked[] = [];
+  readonly requests: RecordedRequest[] = [];
   members: Member[] = ['n1', 'n2', 'n3'].map((id, i) => ({ id, address: `127.0.0.1:710${i + 1}`, connected: true }));
   readonly locks = new GrantedLocks();
   leader = 'n1';
@@ -50,10 +50,10 @@ export class FakeCluster implements Cluster {
   closed = false;
   /** Words that move files are tested with a library that has some. */
   readonly files = {} as Files;
-  readonly #answers: Answers;
+  readonly #responses: PresetResponses;
 
-  constructor(answers: Answers = {}) {
-    this.#answers = answers;
+  constructor(responses: PresetResponses = {}) {
+    this.#responses = responses;
   }
 
   leaderOf(): string {
@@ -65,58 +65,61 @@ export class FakeCluster implements Cluster {
   }
 
   command(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {
-    return this.#answer({ name, argument, options }, 's0');
+    return this.#respond({ name, argument, options }, 's0');
   }
 
   read(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {
-    return this.#answer({ name, argument, options }, 's0');
+    return this.#respond({ name, argument, options }, 's0');
   }
 
   admin(name: string, argument: unknown, options?: CallOptions): Promise<Receipt> {
-    return this.#answer({ name, argument, options }, '');
+    return this.#respond({ name, argument, options }, '');
   }
 
   /** What a trace tells of any command. */
-  traced: TraceReport = { text: 'no request was sent to any node', spans: [] };
+  traceReport: TraceReport = { text: 'no request was sent to any node', spans: [] };
 
   trace(): Trace {
-    return { report: async () => this.traced };
+    return { report: async () => this.traceReport };
   }
 
   /** Only what words do by the library. Whoever cares for a queue does it by the real one, over these answers. */
   queue<Job>(queue = ''): Queue<Job> {
-    const place = { group: this.groupOf(queue), name: queue };
-    const asking = (
-      { name: about }: Destination,
+    const destination = { group: this.groupOf(queue), name: queue };
+    const sendRequest = (
+      { name: queueName }: Destination,
       name: string,
       argument: unknown,
       options: CallOptions | undefined,
       take: (receipt: Receipt) => unknown,
     ) =>
-      this.#answer(
-        { name, argument, options: about === '' ? options : { ...options, queue: about } },
-        place.group,
+      this.#respond(
+        { name, argument, options: queueName === '' ? options : { ...options, queue: queueName } },
+        destination.group,
       ).then((receipt) => {
         options?.onReceipt?.(receipt);
         return take(receipt);
       });
-    const upkeep = new RemoteQueueAdmin<Job>({ runAt: asking, readAt: asking } as never, () => place);
+    const queueAdmin = new RemoteQueueAdmin<Job>(
+      { runAt: sendRequest, readAt: sendRequest } as never,
+      () => destination,
+    );
     const consume = async (options: ConsumeOptions = {}) => {
       const { n, wait_ms, visibility_ms } = options;
       const argument = [n, wait_ms, visibility_ms, false];
       options.onReceipt?.(
-        await this.#answer({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue)),
+        await this.#respond({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue)),
       );
       return [];
     };
     const schedules: Pick<Queue, 'schedule' | 'schedules' | 'unschedule'> = {
       schedule: (name, body, options) =>
-        setSchedule({ runAt: asking, readAt: asking } as never, place, name, body, options),
-      schedules: (options) => listSchedules({ runAt: asking, readAt: asking } as never, place, options),
+        setSchedule({ runAt: sendRequest, readAt: sendRequest } as never, destination, name, body, options),
+      schedules: (options) => listSchedules({ runAt: sendRequest, readAt: sendRequest } as never, destination, options),
       unschedule: (name, options) =>
-        asking(place, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
+        sendRequest(destination, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
     };
-    return Object.assign(upkeep, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
+    return Object.assign(queueAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
   }
 
   lock(name: string): NamedLock {
@@ -165,32 +168,32 @@ export class FakeCluster implements Cluster {
     await this.close();
   }
 
-  async #answer(asked: Asked, group: string): Promise<Receipt> {
-    this.asked.push(asked);
-    const answer = this.#answers[asked.name];
-    const value: unknown = typeof answer === 'function' ? await answer(asked) : answer;
+  async #respond(request: RecordedRequest, group: string): Promise<Receipt> {
+    this.requests.push(request);
+    const response = this.#responses[request.name];
+    const value: unknown = typeof response === 'function' ? await response(request) : response;
     if (value instanceof Error) throw value;
-    return { value, node: asked.options?.node ?? 'n1', group, term: 3, index: 41, ms: 1.5 };
+    return { value, node: request.options?.node ?? 'n1', group, term: 3, index: 41, ms: 1.5 };
   }
 }
 
 /** A command that ends only when it is given up. */
-export function untilGivenUp({ options }: Asked): Promise<never> {
+export function untilCancelled({ options }: RecordedRequest): Promise<never> {
   return new Promise((_, reject) => {
     options?.signal?.addEventListener('abort', () => reject(new ConcordError('CANCELLED')));
   });
 }
 
 /** The value in the body that an enqueue carried. */
-export function bodyOf({ argument }: Asked): unknown {
+export function bodyOf({ argument }: RecordedRequest): unknown {
   const [body] = argument as [Buffer];
   return decode(body);
 }
 
 /** A keeper of n1, n2, n3 that carries out every order at once. */
-export class FakeKeeper implements Supervisor {
+export class FakeSupervisor implements Supervisor {
   readonly cluster = 'local';
-  readonly orders: [NodeAction, string][] = [];
+  readonly requests: [NodeAction, string][] = [];
   nodes: LocalNode[] = ['n1', 'n2', 'n3'].map((id, i) => ({
     id,
     address: `127.0.0.1:710${i + 1}`,
@@ -199,12 +202,12 @@ export class FakeKeeper implements Supervisor {
     pid: 100 + i,
     reason: '',
   }));
-  left = false;
+  hasLeft = false;
   readonly isLastAttached = true;
 
   async control(verb: NodeAction, id: string): Promise<LocalNode> {
-    this.orders.push([verb, id]);
-    this.become(id, verb === 'kill' ? { state: 'killed', pid: null } : {});
+    this.requests.push([verb, id]);
+    this.updateNode(id, verb === 'kill' ? { state: 'killed', pid: null } : {});
     return this.nodes.find((node) => node.id === id) as LocalNode;
   }
 
@@ -222,12 +225,12 @@ export class FakeKeeper implements Supervisor {
   }
 
   async forget(id: string): Promise<LocalNode> {
-    const node = this.nodes.find((one) => one.id === id) as LocalNode;
-    this.nodes = this.nodes.filter((one) => one.id !== id);
+    const node = this.nodes.find((candidate) => candidate.id === id) as LocalNode;
+    this.nodes = this.nodes.filter((candidate) => candidate.id !== id);
     return { ...node, state: 'stopped', pid: null };
   }
 
-  become(id: string, change: Partial<LocalNode>): void {
+  updateNode(id: string, change: Partial<LocalNode>): void {
     this.nodes = this.nodes.map((node) => (node.id === id ? { ...node, ...change } : node));
   }
 
@@ -236,14 +239,14 @@ export class FakeKeeper implements Supervisor {
   }
 
   async detach(): Promise<void> {
-    this.left = true;
+    this.hasLeft = true;
   }
 }
 
 /** The surroundings of commands on these. */
-export function contextOf(
+export function createContext(
   cluster: Cluster | Error,
-  keeper: Supervisor | null = null,
+  supervisor: Supervisor | null = null,
   readonly = false,
 ): CommandContext {
   return {
@@ -251,7 +254,7 @@ export function contextOf(
       if (cluster instanceof Error) throw cluster;
       return cluster;
     },
-    supervisor: async () => keeper,
+    supervisor: async () => supervisor,
     view: new TargetSelection(),
     locks: new OwnLocks(),
     options: { timeout_ms: 5000, readonly },
@@ -259,22 +262,22 @@ export function contextOf(
 }
 
 /** Runs a line and returns its reply. */
-export function reply(context: CommandContext, line: string): Promise<Reply> {
+export function runLine(context: CommandContext, line: string): Promise<Reply> {
   return executeLine(line, context, new AbortController().signal);
 }
 
 /** Runs a line that has to succeed and returns its result. */
-export async function result(context: CommandContext, line: string): Promise<unknown> {
-  const { ok, error, result } = await reply(context, line);
+export async function runForResult(context: CommandContext, line: string): Promise<unknown> {
+  const { ok, error, result: value } = await runLine(context, line);
   expect(ok, error?.message).to.equal(true);
-  return result;
+  return value;
 }
 
 /** Runs a line that has to fail and returns the code of its error. */
-export async function code(context: CommandContext, line: string): Promise<string | undefined> {
-  const { ok, error, result } = await reply(context, line);
+export async function runForErrorCode(context: CommandContext, line: string): Promise<string | undefined> {
+  const { ok, error, result: value } = await runLine(context, line);
   expect(ok).to.equal(false);
-  expect(result).to.equal(null);
+  expect(value).to.equal(null);
   return error?.code;
 }
 
@@ -327,7 +330,7 @@ export function nodeState(id: string, state: Partial<NodeState> = {}): NodeState
 }
 
 /** A status answer in which `down` nodes do not answer. */
-export function statusBut(...down: string[]): (asked: Asked) => unknown {
+export function statusWithout(...down: string[]): (request: RecordedRequest) => unknown {
   return ({ options }) => {
     const id = options?.node ?? '';
     return down.includes(id) ? new ConcordError('UNREACHABLE') : nodeState(id);

@@ -15,7 +15,7 @@ import { formatExamples, SHELL_EXAMPLES } from '../../tui/shell/shell-help.js';
 import type { ResultFormat } from '../../tui/words/row.js';
 import { projectRoot } from '../mutations/source.js';
 
-const PAGE = 'tui/docs/commands.md';
+const PAGE_PATH = 'tui/docs/commands.md';
 const WIDTH = 120;
 
 const INTRODUCTION = `This page is generated from the command declarations: run \`npm run golden\` to update it.
@@ -32,7 +32,7 @@ available at the prompt. Examples without \`concord\` use the syntax of the prom
 and quote braces, parentheses, \`*\` and \`|\`. Replace their receipts, tokens, versions, IDs and file names with your own.
 [Using the CLI](cli.md) explains value syntax, JSON output and scripting.`;
 
-const OUTPUT = `## Output and exit codes
+const OUTPUT_SECTION = `## Output and exit codes
 
 The entry of each command has two labelled items. **Output** describes what the command writes to standard output, where
 a *record* is one line of field names and values. **JSON result** describes the \`result\` field of the \`--json\` reply.
@@ -69,15 +69,15 @@ const SHELL_RESULTS: Readonly<Record<ShellOnlyName, { readonly output: string; r
   completion: { output: 'the completion script', codes: '0, 2' },
 };
 
-const PIPE: Readonly<Record<Extract<ResultFormat, string>, string>> = {
+const OUTPUT_DESCRIPTIONS: Readonly<Record<Extract<ResultFormat, string>, string>> = {
   value: 'the value',
   record: 'a record',
   rows: 'a table',
   text: 'the bytes of the file',
 };
 
-function page(program: Command): string {
-  const commandOf = (name: SubcommandName) => program.commands.find((one) => one.name() === name) as Command;
+function renderPage(program: Command): string {
+  const commandOf = (name: SubcommandName) => program.commands.find((item) => item.name() === name) as Command;
   const topics = Object.entries(HELP_TOPICS);
   const blocks = [
     INTRODUCTION,
@@ -94,7 +94,7 @@ function page(program: Command): string {
       ['Flag', 'Description'],
       GLOBAL_FLAGS.map((flag) => [`\`${formatFlag(flag)}\``, flag.help]),
     ),
-    OUTPUT,
+    OUTPUT_SECTION,
     '## Redis and etcdctl equivalents',
     '`get`, `put` and `append` act on files, `lock` only shows a lock, and `keys` takes a prefix instead of a pattern.',
     table(
@@ -107,77 +107,82 @@ function page(program: Command): string {
     ...topics.flatMap(([title, names]) => [
       // The suffix keeps the anchor of a topic distinct from that of a command such as `queues`.
       `## ${title}: commands`,
-      ...names.flatMap((name) => (isShellOnly(name) ? shellEntry(name, commandOf(name), program) : promptEntry(name))),
+      ...names.flatMap((name) =>
+        isShellOnly(name) ? renderShellCommand(name, commandOf(name), program) : renderPromptCommand(name),
+      ),
     ]),
   ];
   return `${blocks.filter((block) => block !== '').join('\n\n')}\n`;
 }
 
-function promptEntry(name: CommandName): string[] {
-  const word = getCommandDefinition(name);
-  const aliases = word.aliases?.map((alias) => `\`${alias}\``).join(', ');
-  const lines = word.details.split('\n').filter((line) => line !== '');
+function renderPromptCommand(name: CommandName): string[] {
+  const definition = getCommandDefinition(name);
+  const aliases = definition.aliases?.map((alias) => `\`${alias}\``).join(', ');
+  const lines = definition.details.split('\n').filter((line) => line !== '');
   const isField = (line: string) => /^`[^` ]+`(, `[^` ]+`)*: /.test(line);
   const common = [
-    ...(word.rawValues === undefined ? [] : ['`--raw`']),
-    ...(word.supportsFence ? ['`--fence`'] : []),
-    ...(effectsOf(word).includes('destroys') ? ['`--yes`'] : []),
+    ...(definition.rawValues === undefined ? [] : ['`--raw`']),
+    ...(definition.supportsFence ? ['`--fence`'] : []),
+    ...(effectsOf(definition).includes('destroys') ? ['`--yes`'] : []),
   ];
   return [
     `### ${name}`,
-    wrap(`${sentence(word.help)}${aliases === undefined ? '' : ` Also available as ${aliases}.`}`),
-    code(word.examples.join('\n')),
+    wrap(`${toSentence(definition.help)}${aliases === undefined ? '' : ` Also available as ${aliases}.`}`),
+    codeBlock(definition.examples.join('\n')),
     wrap(`Usage: \`${formatUsage(name)}\``),
     ...lines.filter((line) => !isField(line)).map(wrap),
     bullets(lines.filter(isField)),
     table(
       ['Argument or flag', 'Description'],
-      describeParameters(word).map(([term, help]) => [`${term.startsWith(' ') ? '↳ ' : ''}\`${term.trim()}\``, help]),
+      describeParameters(definition).map(([term, help]) => [
+        `${term.startsWith(' ') ? '↳ ' : ''}\`${term.trim()}\``,
+        help,
+      ]),
     ),
     bullets([
       ...(common.length === 0 ? [] : [`**Common flags:** ${common.join(', ')}`]),
-      `**Output:** ${outputOf(name)}`,
-      `**JSON result:** ${word.returns === 'nothing' ? 'null' : shapesAsCode(word.returns)}`,
-      `**Exit codes:** ${codesOf(name, word)}`,
+      `**Output:** ${describeOutput(name)}`,
+      `**JSON result:** ${definition.returns === 'nothing' ? 'null' : shapesAsCode(definition.returns)}`,
+      `**Exit codes:** ${describeExitCodes(name, definition)}`,
     ]),
   ];
 }
 
-function shellEntry(name: ShellOnlyName, command: Command, program: Command): string[] {
+function renderShellCommand(name: ShellOnlyName, command: Command, program: Command): string[] {
   const { output, codes } = SHELL_RESULTS[name];
-  const notes = helpAfter(command).replace(formatExamples(name), '');
+  const notes = trailingHelpText(command).replace(formatExamples(name), '');
   return [
     `### ${name}`,
-    wrap(`${sentence(command.description())} Shell only.`),
-    code(SHELL_EXAMPLES[name].join('\n'), 'sh'),
-    ...(name === 'exec' ? [code(command.helpInformation().trim())] : syntaxOf(name, command, program)),
-    notes.trim() === '' ? '' : code(notes.trim()),
+    wrap(`${toSentence(command.description())} Shell only.`),
+    codeBlock(SHELL_EXAMPLES[name].join('\n'), 'sh'),
+    ...(name === 'exec' ? [codeBlock(command.helpInformation().trim())] : renderSyntax(name, command, program)),
+    notes.trim() === '' ? '' : codeBlock(notes.trim()),
     bullets([`**Output:** ${output}`, ...(codes === undefined ? [] : [`**Exit codes:** ${codes}`])]),
-    ...command.commands.flatMap((inner) => [
-      `#### ${name} ${inner.name()}`,
-      wrap(sentence(inner.description())),
-      ...syntaxOf(`${name} ${inner.name()}`, inner, program),
-      helpAfter(inner) === '' ? '' : code(helpAfter(inner)),
+    ...command.commands.flatMap((subcommand) => [
+      `#### ${name} ${subcommand.name()}`,
+      wrap(toSentence(subcommand.description())),
+      ...renderSyntax(`${name} ${subcommand.name()}`, subcommand, program),
+      trailingHelpText(subcommand) === '' ? '' : codeBlock(trailingHelpText(subcommand)),
     ]),
   ];
 }
 
-function syntaxOf(path: string, command: Command, program: Command): string[] {
+function renderSyntax(path: string, command: Command, program: Command): string[] {
   const shared = new Set(program.options.map(({ long }) => long));
   const rows = [
-    ...command.registeredArguments.map((one) => [`\`${one.name()}\``, one.description]),
+    ...command.registeredArguments.map((item) => [`\`${item.name()}\``, item.description]),
     ...command.options.filter(({ long }) => !shared.has(long)).map(optionRow),
   ];
   return [`Usage: \`concord ${path} ${command.usage()}\``, table(['Argument or option', 'Description'], rows)];
 }
 
 /** The text that `--help` prints below the options. */
-function helpAfter(command: Command): string {
+function trailingHelpText(command: Command): string {
   let text = '';
   (command as unknown as EventEmitter).emit('afterHelp', {
     error: false,
     command,
-    write: (more: string) => (text += more),
+    write: (chunk: string) => (text += chunk),
   });
   return text.trim();
 }
@@ -186,30 +191,31 @@ function optionRow({ flags, description }: Option): string[] {
   return [`\`${flags}\``, description];
 }
 
-function outputOf(name: CommandName): string {
+function describeOutput(name: CommandName): string {
   const { format } = getCommandDefinition(name);
   const escaped = 'On a terminal, control characters are escaped and the limit is 1 MB';
   if (name === 'help') return 'the help text';
   if (name === 'get') return `a record; with \`-\` as the destination, the bytes of the file. ${escaped}`;
-  if (name === 'cat') return `${PIPE.text}. ${escaped}`;
+  if (name === 'cat') return `${OUTPUT_DESCRIPTIONS.text}. ${escaped}`;
   if (typeof format !== 'string') return format.description;
-  if (format === 'value') return PIPE.value;
-  return `${PIPE[format]}. On a terminal, long values are truncated${name === 'consume' ? ', except with `--auto-ack`' : ''}`;
+  if (format === 'value') return OUTPUT_DESCRIPTIONS.value;
+  return `${OUTPUT_DESCRIPTIONS[format]}. On a terminal, long values are truncated${name === 'consume' ? ', except with `--auto-ack`' : ''}`;
 }
 
-function effectsOf({ effect, arguments: wanted }: CommandSpec): (string | undefined)[] {
-  const choices = wanted.flatMap((one) => Object.values(one.choices ?? {}));
-  return [effect, ...[...wanted, ...choices].map((one) => one.effect)];
+function effectsOf({ effect, arguments: parameters }: CommandSpec): (string | undefined)[] {
+  const choices = parameters.flatMap((item) => Object.values(item.choices ?? {}));
+  return [effect, ...[...parameters, ...choices].map((item) => item.effect)];
 }
 
-function codesOf(name: CommandName, word: CommandSpec): string {
+function describeExitCodes(name: CommandName, definition: CommandSpec): string {
   if (name === 'trace') return 'those of the traced command';
   if (name === 'save') return '0, 1, 2';
-  const effects = effectsOf(word);
+  const effects = effectsOf(definition);
   const changes = effects.includes('changes') || effects.includes('destroys');
-  const isLocal = word.effect === 'none' && !word.arguments.some(({ kind }) => kind === 'node' || kind === 'group');
+  const isLocal =
+    definition.effect === 'none' && !definition.arguments.some(({ kind }) => kind === 'node' || kind === 'group');
   const codes = isLocal ? '0, 2' : changes ? '0, 1, 2, 3, 4' : '0, 1, 2, 3';
-  return word.failsIf === undefined ? codes : `${codes}. The code is also 1 if ${word.failsIf}`;
+  return definition.failsIf === undefined ? codes : `${codes}. The code is also 1 if ${definition.failsIf}`;
 }
 
 function shapesAsCode(returns: string): string {
@@ -219,7 +225,7 @@ function shapesAsCode(returns: string): string {
     .join('');
 }
 
-function sentence(text: string): string {
+function toSentence(text: string): string {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 }
 
@@ -236,21 +242,21 @@ function bullets(items: readonly string[]): string {
   return items.map((item) => `- ${wrapParagraph(escapeProse(item), WIDTH - 2).join('\n  ')}`).join('\n');
 }
 
-function code(text: string, language = 'text'): string {
+function codeBlock(text: string, language = 'text'): string {
   return `\`\`\`${language}\n${text}\n\`\`\``;
 }
 
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
+function table(header: readonly string[], rows: readonly (readonly string[])[]): string {
   const line = (cells: readonly string[]) =>
     `| ${cells.map((cell) => escapeProse(cell).replaceAll('|', '\\|')).join(' | ')} |`;
-  return rows.length === 0 ? '' : [line(head), `|${'---|'.repeat(head.length)}`, ...rows.map(line)].join('\n');
+  return rows.length === 0 ? '' : [line(header), `|${'---|'.repeat(header.length)}`, ...rows.map(line)].join('\n');
 }
 
-describe(PAGE, () => {
+describe(PAGE_PATH, () => {
   it('matches the declarations of the commands', () => {
     const { program } = createProgram(String, {} as ProgramActions, String);
-    const file = join(projectRoot(), PAGE);
-    const expected = page(program);
+    const file = join(projectRoot(), PAGE_PATH);
+    const expected = renderPage(program);
     if (process.env['UPDATE'] === '1') writeFileSync(file, expected);
     expect(readFileSync(file, 'utf8')).to.equal(expected);
   });

@@ -20,30 +20,30 @@ describe('graceful shutdown of a process with workers', () => {
   }
 
   /** Goes on until all that repeats a signal would have come. */
-  const echoesEnd = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
+  const waitOutDuplicates = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
 
   it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
     const process = new FakeProcess();
-    const told: string[] = [];
+    const notified: string[] = [];
     const termination = new ShutdownSignals(process);
-    termination.listen(() => told.push('a'));
-    termination.listen(() => told.push('b'));
+    termination.listen(() => notified.push('a'));
+    termination.listen(() => notified.push('b'));
     process.emit('SIGTERM', 'SIGTERM');
-    expect(told).to.deep.equal(['a', 'b']);
-    await echoesEnd();
+    expect(notified).to.deep.equal(['a', 'b']);
+    await waitOutDuplicates();
     expect([process.listenerCount('SIGTERM'), process.listenerCount('SIGINT')]).to.deep.equal([0, 0]);
   });
 
   it('treats Ctrl-C and the copy that npm forwards as one signal', async () => {
     const process = new FakeProcess();
-    let told = 0;
-    new ShutdownSignals(process).listen(() => told++);
+    let notified = 0;
+    new ShutdownSignals(process).listen(() => notified++);
     for (const _ of ['keyboard', 'npm']) {
       expect(process.listenerCount('SIGINT'), 'otherwise the signal would interrupt the job').to.equal(1);
       process.emit('SIGINT', 'SIGINT');
     }
-    await echoesEnd();
-    expect(told).to.equal(1);
+    await waitOutDuplicates();
+    expect(notified).to.equal(1);
     expect(process.listenerCount('SIGINT'), 'a later signal terminates the process').to.equal(0);
   });
 
@@ -53,9 +53,9 @@ describe('graceful shutdown of a process with workers', () => {
     const ended = once(process, 'ended');
     process.emit('SIGTERM', 'SIGTERM');
     // What has ended the wait here is a timer that keeps no process.
-    const awake = setInterval(() => {}, 10);
+    const keepAlive = setInterval(() => {}, 10);
     expect(await ended).to.deep.equal([7, 'SIGTERM']);
-    clearInterval(awake);
+    clearInterval(keepAlive);
   });
 
   it('exits explicitly as PID 1 of a container, which ignores its own signals', async () => {
@@ -63,17 +63,17 @@ describe('graceful shutdown of a process with workers', () => {
     const finished = new ShutdownSignals(process, 1).listen(() => finished());
     const ended = once(process, 'ended');
     process.emit('SIGTERM', 'SIGTERM');
-    const awake = setInterval(() => {}, 10);
+    const keepAlive = setInterval(() => {}, 10);
     expect(await ended).to.deep.equal(['exit', 143]);
-    clearInterval(awake);
+    clearInterval(keepAlive);
 
     const busy = new FakeProcess(1);
     new ShutdownSignals(busy).listen(() => {});
     busy.emit('SIGINT', 'SIGINT');
-    await echoesEnd();
-    const atOnce = once(busy, 'ended');
+    await waitOutDuplicates();
+    const exited = once(busy, 'ended');
     busy.emit('SIGINT', 'SIGINT');
-    expect(await atOnce, 'exits on the second signal').to.deep.equal(['exit', 130]);
+    expect(await exited, 'exits on the second signal').to.deep.equal(['exit', 130]);
   });
 
   it('notifies workers that start after the signal', async () => {
@@ -81,8 +81,8 @@ describe('graceful shutdown of a process with workers', () => {
     const termination = new ShutdownSignals(process);
     termination.listen(() => {});
     process.emit('SIGTERM', 'SIGTERM');
-    await new Promise<void>((told) => termination.listen(told));
-    await echoesEnd();
+    await new Promise<void>((notified) => termination.listen(notified));
+    await waitOutDuplicates();
     expect(process.listenerCount('SIGTERM'), 'a second signal ends the process immediately').to.equal(0);
   });
 
@@ -93,12 +93,12 @@ describe('graceful shutdown of a process with workers', () => {
     const finished = termination.listen(() => finished());
     process.emit('SIGINT', 'SIGINT');
     await new Promise((resolve) => setTimeout(resolve, 10));
-    let told = 0;
-    termination.listen(() => told++);
+    let notified = 0;
+    termination.listen(() => notified++);
     await new Promise(setImmediate);
-    expect(told).to.equal(0);
+    expect(notified).to.equal(0);
     process.emit('SIGINT', 'SIGINT');
-    expect(told).to.equal(1);
+    expect(notified).to.equal(1);
   });
 
   it('removes its signal handlers when no worker is left', () => {

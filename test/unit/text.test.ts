@@ -6,7 +6,7 @@ const utf16le = (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le');
 const utf16be = (text: string) => utf16le(text).swap16();
 
 /** [line, column] of what is wrong with the bytes. */
-function wrong(bytes: Buffer): number[] {
+function errorPosition(bytes: Buffer): number[] {
   try {
     decodeTextFile(bytes);
   } catch (error) {
@@ -26,20 +26,20 @@ describe('text decoding', () => {
 
   it('treats a lone CR as a line ending', () => {
     expect(decodeTextFile(Buffer.from('a\rb\r\nc\r'))).to.equal('a\nb\r\nc\n');
-    expect(wrong(Buffer.concat([Buffer.from('a\rb\rcd'), Buffer.from([0xe9])]))).to.deep.equal([3, 3]);
+    expect(errorPosition(Buffer.concat([Buffer.from('a\rb\rcd'), Buffer.from([0xe9])]))).to.deep.equal([3, 3]);
   });
 
   it('reports the position of the first invalid UTF-8 byte', () => {
-    expect(wrong(Buffer.from('é\uFFFD\nab\u00e9"', 'latin1'))).to.deep.equal([1, 1]);
-    expect(wrong(Buffer.concat([Buffer.from('é\uFFFD\nab'), Buffer.from([0xe9, 0x22])]))).to.deep.equal([2, 3]);
-    expect(wrong(Buffer.from('ab€').subarray(0, 4))).to.deep.equal([1, 3]);
+    expect(errorPosition(Buffer.from('é\uFFFD\nab\u00e9"', 'latin1'))).to.deep.equal([1, 1]);
+    expect(errorPosition(Buffer.concat([Buffer.from('é\uFFFD\nab'), Buffer.from([0xe9, 0x22])]))).to.deep.equal([2, 3]);
+    expect(errorPosition(Buffer.from('ab€').subarray(0, 4))).to.deep.equal([1, 3]);
   });
 
   it('rejects UTF-16 that has no byte order mark or an incomplete character', () => {
-    expect(wrong(Buffer.from('ab', 'utf16le'))).to.deep.equal([1, 2]);
-    expect(wrong(utf16le('a\nb\uD83Dc'))).to.deep.equal([2, 2]);
-    expect(wrong(utf16le('a\uD83D'))).to.deep.equal([1, 2]);
-    expect(wrong(utf16be('ab').subarray(0, 5))).to.deep.equal([1, 2]);
+    expect(errorPosition(Buffer.from('ab', 'utf16le'))).to.deep.equal([1, 2]);
+    expect(errorPosition(utf16le('a\nb\uD83Dc'))).to.deep.equal([2, 2]);
+    expect(errorPosition(utf16le('a\uD83D'))).to.deep.equal([1, 2]);
+    expect(errorPosition(utf16be('ab').subarray(0, 5))).to.deep.equal([1, 2]);
   });
 
   it('produces the same text if the input arrives one byte at a time', () => {

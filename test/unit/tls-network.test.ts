@@ -7,25 +7,25 @@ import { parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { TestCertificateAuthority } from '../authority.js';
-import { envCompliance } from './env-compliance.js';
+import { describeEnvCompliance } from './env-compliance.js';
 import { networkKnowing } from './trusting-network.js';
 
-const own = parseCredentials(createSelfSigned('concord'));
+const clusterCredentials = parseCredentials(createSelfSigned('concord'));
 
-envCompliance('with certificates', () => ({
-  env: { ...realEnv(), network: new TlsNetwork(own) },
+describeEnvCompliance('with certificates', () => ({
+  env: { ...realEnv(), network: new TlsNetwork(clusterCredentials) },
   address: '127.0.0.1:0',
   async until(condition) {
     while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
   },
 }));
 
-const SILENT: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
+const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 /** A port at which everybody is told whether he is taken for a node. */
-async function port(network: Network): Promise<Listener> {
+async function listenAndIdentify(network: Network): Promise<Listener> {
   const greet = (socket: Socket) => ({
-    ...SILENT,
+    ...NOOP_HANDLERS,
     data: () => void socket.write(Buffer.from(socket.certified === true ? 'a node' : 'not a node')),
   });
   return new Promise((resolve, reject) =>
@@ -34,12 +34,12 @@ async function port(network: Network): Promise<Listener> {
 }
 
 /** What whoever connects is told there, or why he is not. */
-function told(network: Network, address: string, asNobody = false): Promise<string> {
+function identify(network: Network, address: string, isAnonymous = false): Promise<string> {
   return new Promise((resolve) => {
     const socket = network.connect(
       address,
       {
-        ...SILENT,
+        ...NOOP_HANDLERS,
         open: () => void socket.write(Buffer.from('?')),
         data: (chunk) => {
           resolve(chunk.toString());
@@ -47,7 +47,7 @@ function told(network: Network, address: string, asNobody = false): Promise<stri
         },
         close: (error) => resolve(error?.message ?? 'closed'),
       },
-      { asNobody },
+      { asNobody: isAnonymous },
     );
   });
 }
@@ -56,7 +56,7 @@ describe('TLS listener', () => {
   let authority: TestCertificateAuthority;
   const listeners: Listener[] = [];
   const open = async (network: Network) => {
-    const listener = await port(network);
+    const listener = await listenAndIdentify(network);
     listeners.push(listener);
     return listener.address;
   };
@@ -68,11 +68,11 @@ describe('TLS listener', () => {
   });
 
   it("authenticates a peer with the cluster's certificate as a node, unless the peer connects anonymously", async () => {
-    const node = new TlsNetwork(own);
+    const node = new TlsNetwork(clusterCredentials);
     const address = await open(node);
-    expect(await told(node, address)).to.equal('a node');
-    expect(await told(node, address, true)).to.equal('not a node');
-    expect(await told(networkKnowing(own), address)).to.equal('not a node');
+    expect(await identify(node, address)).to.equal('a node');
+    expect(await identify(node, address, true)).to.equal('not a node');
+    expect(await identify(networkKnowing(clusterCredentials), address)).to.equal('not a node');
   });
 
   it('does not authenticate a certificate from the same CA for a different name as a node', async () => {
@@ -82,53 +82,55 @@ describe('TLS listener', () => {
     for (const name of ['wiki.example', '*.example']) {
       const { cert, key: privateKey } = authority.issueNodeCertificate(name);
       // It knows whom it calls, and shows what it has.
-      const stranger = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, privateKey });
-      expect(await told(stranger, address)).to.equal('not a node');
+      const outsider = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, privateKey });
+      expect(await identify(outsider, address)).to.equal('not a node');
     }
   });
 
   it('does not authenticate a certificate with the right name from a different CA as a node', async () => {
-    const node = new TlsNetwork(own);
-    const { chain, privateKey } = parseCredentials(createSelfSigned(own.name));
+    const node = new TlsNetwork(clusterCredentials);
+    const { chain, privateKey } = parseCredentials(createSelfSigned(clusterCredentials.name));
     // It trusts the cluster, whose certificate everybody can see.
-    const stranger = new TlsNetwork({ ...own, chain, privateKey });
-    expect(await told(stranger, await open(node))).to.equal('not a node');
+    const outsider = new TlsNetwork({ ...clusterCredentials, chain, privateKey });
+    expect(await identify(outsider, await open(node))).to.equal('not a node');
   });
 
   it('is rejected by a client that expects a different cluster', async () => {
-    const address = await open(new TlsNetwork(own));
+    const address = await open(new TlsNetwork(clusterCredentials));
     const other = new TlsNetwork(parseCredentials(createSelfSigned('concord')));
-    expect(await told(other, address)).to.match(/self-signed|certificate/);
+    expect(await identify(other, address)).to.match(/self-signed|certificate/);
     const wiki = new TlsNetwork(parseCredentials(authority.issueNodeCertificate('wiki.example')));
     const known = networkKnowing({ name: 'concord.example', ca: authority.ca });
-    expect(await told(known, await open(wiki))).to.equal(
+    expect(await identify(known, await open(wiki))).to.equal(
       "the server's certificate is not valid for cluster concord.example",
     );
   });
 
   it('responds to a plaintext client with TLS_NEEDED, and a TLS client gets a clear error from a plaintext port', async () => {
-    const address = await open(new TlsNetwork(own));
+    const address = await open(new TlsNetwork(clusterCredentials));
     const { network } = realEnv();
-    expect(await told({ ...network, connect: shouting(network, [0, 0, 0, 1]) }, address)).to.contain('TLS_NEEDED');
-    expect(await told({ ...network, connect: shouting(network, [0x47, 0x45]) }, address)).to.equal('closed');
+    expect(await identify({ ...network, connect: connectSending(network, [0, 0, 0, 1]) }, address)).to.contain(
+      'TLS_NEEDED',
+    );
+    expect(await identify({ ...network, connect: connectSending(network, [0x47, 0x45]) }, address)).to.equal('closed');
     const plain = net.createServer((socket) => socket.end(Buffer.from([0, 0, 0, 9, 1, 2, 3, 4, 5, 6, 7, 8, 9])));
     await new Promise<void>((resolve) => plain.listen(0, '127.0.0.1', resolve));
-    const place = `127.0.0.1:${(plain.address() as net.AddressInfo).port}`;
-    expect(await told(new TlsNetwork(own), place)).to.match(/^the node does not use TLS/);
+    const plainAddress = `127.0.0.1:${(plain.address() as net.AddressInfo).port}`;
+    expect(await identify(new TlsNetwork(clusterCredentials), plainAddress)).to.match(/^the node does not use TLS/);
     plain.close();
   });
 
   it('rotates its certificate without closing existing connections', async () => {
-    const [first, second] = [own, parseCredentials(createSelfSigned('concord'))];
+    const [first, second] = [clusterCredentials, parseCredentials(createSelfSigned('concord'))];
     const node = new TlsNetwork(first);
     const address = await open(node);
     const echoed: string[] = [];
-    const socket = node.connect(address, { ...SILENT, data: (chunk) => void echoed.push(chunk.toString()) });
+    const socket = node.connect(address, { ...NOOP_HANDLERS, data: (chunk) => void echoed.push(chunk.toString()) });
     socket.write(Buffer.from('?'));
     while (echoed.length < 1) await new Promise((resolve) => setTimeout(resolve, 1));
     node.setCredentials(second);
-    expect(await told(new TlsNetwork(second), address)).to.equal('a node');
-    expect(await told(new TlsNetwork(first), address)).to.match(/self-signed|certificate/);
+    expect(await identify(new TlsNetwork(second), address)).to.equal('a node');
+    expect(await identify(new TlsNetwork(first), address)).to.match(/self-signed|certificate/);
     socket.write(Buffer.from('?'));
     while (echoed.length < 2) await new Promise((resolve) => setTimeout(resolve, 1));
     expect(echoed).to.deep.equal(['a node', 'a node']);
@@ -137,7 +139,7 @@ describe('TLS listener', () => {
 });
 
 /** Says these bytes in place of what it is given. */
-function shouting(network: Network, bytes: readonly number[]): Network['connect'] {
+function connectSending(network: Network, bytes: readonly number[]): Network['connect'] {
   return (address, handlers) => {
     const socket = network.connect(address, handlers);
     return { ...socket, write: () => socket.write(Buffer.from(bytes)) };

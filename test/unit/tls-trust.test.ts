@@ -13,20 +13,20 @@ import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 import { TestCertificateAuthority } from '../authority.js';
 import { until } from '../integration/until.js';
 
-const NAME = 'concord';
+const TLS_NAME = 'concord';
 const EXPIRED = { from: -9, days: -1 };
-const SILENT: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
+const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 function secretFor({ ca }: TestCertificateAuthority): string {
   const [authorityId = Buffer.alloc(0)] = extractCertificates(ca).map(keyIdOf);
-  return generateSecret('ann', { tls_name: NAME, authorityId }).text;
+  return generateSecret('ann', { tls_name: TLS_NAME, authorityId }).text;
 }
 
 /** Resolves to "node" for a peer, to the secret that a client has sent, or to "refused". */
-function meet(network: Network, address: string): Promise<string> {
+function handshake(network: Network, address: string): Promise<string> {
   return new Promise((resolve) => {
     const socket = network.connect(address, {
-      ...SILENT,
+      ...NOOP_HANDLERS,
       open: (secret) => void socket.write(secret ?? Buffer.from('no node')),
       data(chunk) {
         resolve(chunk.toString());
@@ -55,7 +55,7 @@ describe('trust in certificate authorities', () => {
       network.listen(
         '127.0.0.1:0',
         (socket) => ({
-          ...SILENT,
+          ...NOOP_HANDLERS,
           data(chunk) {
             received.push(chunk.toString());
             socket.write(socket.certified ? Buffer.from('node') : Buffer.from(chunk));
@@ -70,73 +70,78 @@ describe('trust in certificate authorities', () => {
     );
 
   it('accepts peers and clients if ca holds only the issuing intermediate', async () => {
-    const address = await listen(peer(issuing.issueNodeCertificate(NAME)));
+    const address = await listen(peer(issuing.issueNodeCertificate(TLS_NAME)));
     const secret = secretFor(issuing);
-    expect(await meet(peer(issuing.issueNodeCertificate(NAME)), address)).to.equal('node');
-    expect(await meet(new SecretNetwork(secret), address)).to.equal(secret);
-    expect(await meet(new SecretNetwork(secret, issuing.ca), address)).to.equal(secret);
+    expect(await handshake(peer(issuing.issueNodeCertificate(TLS_NAME)), address)).to.equal('node');
+    expect(await handshake(new SecretNetwork(secret), address)).to.equal(secret);
+    expect(await handshake(new SecretNetwork(secret, issuing.ca), address)).to.equal(secret);
   });
 
   it('trusts an intermediate without allowPartialTrustChain, which Node.js 22.2 lacks', async () => {
-    const [host, port] = (await listen(peer(issuing.issueNodeCertificate(NAME)))).split(':');
-    const socket = tls.connect({ host, port: Number(port), servername: NAME, ca: buildTrustOptions(issuing.ca).ca });
+    const [host, port] = (await listen(peer(issuing.issueNodeCertificate(TLS_NAME)))).split(':');
+    const socket = tls.connect({
+      host,
+      port: Number(port),
+      servername: TLS_NAME,
+      ca: buildTrustOptions(issuing.ca).ca,
+    });
     await new Promise((resolve, reject) => socket.once('secureConnect', resolve).once('error', reject));
     socket.destroy();
   });
 
   it('does not extend the trust in an intermediate to its root or its siblings', async () => {
-    const files = issuing.issueNodeCertificate(NAME);
+    const files = issuing.issueNodeCertificate(TLS_NAME);
     const node = peer({ ...files, cert: files.cert + root.ca });
-    const other = sibling.issueNodeCertificate(NAME);
-    const stranger = peer({ ...other, cert: other.cert + sibling.ca, ca: root.ca });
-    expect(await meet(stranger, await listen(node))).to.equal('no node');
-    const address = await listen(stranger);
+    const other = sibling.issueNodeCertificate(TLS_NAME);
+    const outsider = peer({ ...other, cert: other.cert + sibling.ca, ca: root.ca });
+    expect(await handshake(outsider, await listen(node))).to.equal('no node');
+    const address = await listen(outsider);
     for (const network of [node, new SecretNetwork(secretFor(issuing)), new SecretNetwork(secretFor(root), issuing.ca)])
-      expect(await meet(network, address)).to.equal('refused');
+      expect(await handshake(network, address)).to.equal('refused');
   });
 
   it('accepts secrets for both roots of a cross-signed chain, in any order of the CA file', async () => {
-    const files = newRoot.issueNodeCertificate(NAME);
+    const files = newRoot.issueNodeCertificate(TLS_NAME);
     const cert = files.cert + newRoot.reissue({ issuer: root });
     for (const ca of [root.ca + newRoot.ca, newRoot.ca + root.ca]) {
       const address = await listen(peer({ ...files, cert, ca }));
-      expect(await meet(peer(root.issueNodeCertificate(NAME)), address)).to.equal('node');
+      expect(await handshake(peer(root.issueNodeCertificate(TLS_NAME)), address)).to.equal('node');
       for (const secret of [root, newRoot].map(secretFor))
-        expect(await meet(new SecretNetwork(secret), address)).to.equal(secret);
+        expect(await handshake(new SecretNetwork(secret), address)).to.equal(secret);
     }
   });
 
   it('ignores a cross-signed copy whose own root has expired', async () => {
     const ca = newRoot.reissue({ issuer: root, days: 90 }) + root.reissue(EXPIRED) + newRoot.ca;
-    const node = peer({ ...newRoot.issueNodeCertificate(NAME), ca });
-    expect(await meet(node, await listen(node))).to.equal('node');
+    const node = peer({ ...newRoot.issueNodeCertificate(TLS_NAME), ca });
+    expect(await handshake(node, await listen(node))).to.equal('node');
   });
 
   it("sends each node the secret for that node's CA at the first attempt, even after a certificate reload", async () => {
     const [older, newer] = [secretFor(root), secretFor(newRoot)];
-    const changing = peer(root.issueNodeCertificate(NAME));
-    const [first, second] = [await listen(changing), await listen(peer(newRoot.issueNodeCertificate(NAME)))];
+    const rotatingNode = peer(root.issueNodeCertificate(TLS_NAME));
+    const [first, second] = [await listen(rotatingNode), await listen(peer(newRoot.issueNodeCertificate(TLS_NAME)))];
     const clients = [undefined, root.ca + newRoot.ca].map((ca) => new SecretNetwork(`${newer}\n${older}`, ca));
     for (const client of clients)
-      expect(await Promise.all([meet(client, first), meet(client, second)])).to.deep.equal([older, newer]);
-    changing.setCredentials(parseCredentials(newRoot.issueNodeCertificate(NAME)));
-    for (const client of clients) expect(await meet(client, first)).to.equal(newer);
+      expect(await Promise.all([handshake(client, first), handshake(client, second)])).to.deep.equal([older, newer]);
+    rotatingNode.setCredentials(parseCredentials(newRoot.issueNodeCertificate(TLS_NAME)));
+    for (const client of clients) expect(await handshake(client, first)).to.equal(newer);
   });
 
   it('stops trusting a CA when its secret is removed from the secret source', async () => {
-    const address = await listen(peer(root.issueNodeCertificate(NAME)));
+    const address = await listen(peer(root.issueNodeCertificate(TLS_NAME)));
     let secret = secretFor(root);
     const client = new SecretNetwork(() => secret);
-    expect(await meet(client, address)).to.equal(secret);
+    expect(await handshake(client, address)).to.equal(secret);
     secret = secretFor(newRoot);
     client.identity.source?.refresh(() => {});
-    expect(await meet(client, address)).to.equal('refused');
+    expect(await handshake(client, address)).to.equal('refused');
   });
 
   it('lets the keepalive thread select the CA and the matching secret on its own', async () => {
-    const address = await listen(peer(issuing.issueNodeCertificate(NAME)));
+    const address = await listen(peer(issuing.issueNodeCertificate(TLS_NAME)));
     const [older, newer] = [secretFor(newRoot), secretFor(issuing)];
-    const kept: KeepaliveSession = {
+    const keepaliveConfig: KeepaliveSession = {
       ttl_ms: 10_000,
       renewed: new BigInt64Array(new SharedArrayBuffer(16)),
       ways: [{ address, hello: Uint8Array.from(Buffer.from(`hello ${older}.`)) }],
@@ -146,7 +151,7 @@ describe('trust in certificate authorities', () => {
     };
     const thread = new Worker(new URL(`data:text/javascript,${encodeURIComponent(programOfThread())}`));
     try {
-      thread.postMessage([1, kept]);
+      thread.postMessage([1, keepaliveConfig]);
       await until('the keepalive thread has sent its hello', () => received.includes(`hello ${newer}.`));
     } finally {
       await thread.terminate();

@@ -4,26 +4,27 @@ import { encodeCommandEntry, encodeTimestampEntry } from '../../node/services/en
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { openEntry } from './entries.js';
-import { answer, bodyOf, envelopeOf } from './replica.js';
+import { commandEnvelope, encodeArgument, responseOf } from './replica.js';
 
 describe('a file path that is too long', () => {
-  const PATH = 'a/'.repeat(1000);
+  const LONG_PATH = 'a/'.repeat(1000);
 
   it('fails a command with BAD_PATH once all members support that, and with INVALID before', () => {
     const { machine } = createCoordinationMachine();
     const session = 1;
-    const place = (index: number) => ({ index, term: 1, time: 0 });
-    machine.applyEntry(openEntry('cli', 10_000), place(session));
-    const remove = (lane: number) => encodeCommandEntry(envelopeOf('c', session, lane, 'file.remove', [PATH, null]));
-    expect(answer(machine.applyEntry(remove(1), place(2)).outcome)).to.equal('INVALID');
-    machine.applyEntry(encodeTimestampEntry(0, false), place(3));
-    expect(answer(machine.applyEntry(remove(2), place(4)).outcome)).to.equal('BAD_PATH');
+    const position = (index: number) => ({ index, term: 1, time: 0 });
+    machine.applyEntry(openEntry('cli', 10_000), position(session));
+    const remove = (lane: number) =>
+      encodeCommandEntry(commandEnvelope('c', session, lane, 'file.remove', [LONG_PATH, null]));
+    expect(responseOf(machine.applyEntry(remove(1), position(2)).outcome)).to.equal('INVALID');
+    machine.applyEntry(encodeTimestampEntry(0, false), position(3));
+    expect(responseOf(machine.applyEntry(remove(2), position(4)).outcome)).to.equal('BAD_PATH');
   });
 
   it('fails a read with BAD_PATH, while a malformed argument fails with INVALID', () => {
     const { machine } = createCoordinationMachine();
-    const read = (body: Buffer) => answer(machine.read(OPERATIONS['file.find'].number, body));
-    expect(read(bodyOf('file.find', [PATH, 0]))).to.equal('BAD_PATH');
+    const read = (body: Buffer) => responseOf(machine.read(OPERATIONS['file.find'].number, body));
+    expect(read(encodeArgument('file.find', [LONG_PATH, 0]))).to.equal('BAD_PATH');
     expect(read(Buffer.from([0x90]))).to.equal('INVALID');
   });
 });

@@ -11,8 +11,8 @@ import { renderJson } from '../../tui/plain/render.js';
 import { formatTrace } from '../../tui/session/trace-lines.js';
 import { toOtlp } from '../../tui/words/otlp.js';
 import { failureOf } from './failure.js';
-import { type Asked, contextOf, FakeCluster, nodeState, reply } from './terminal-fakes.js';
-import { TRACED } from './traced.js';
+import { createContext, FakeCluster, nodeState, type RecordedRequest, runLine } from './terminal-fakes.js';
+import { SAMPLE_TRACE } from './traced.js';
 
 describe('`trace` command', () => {
   it('can precede any command, and accepts its own flags at any position', () => {
@@ -51,36 +51,36 @@ describe('`trace` command', () => {
 
   it("returns the traced command's result together with its spans", async () => {
     const cluster = new FakeCluster({ 'queue.size': 3 });
-    cluster.traced = TRACED;
-    const answer = await reply(contextOf(cluster), 'trace size');
-    expect([answer.ok, answer.result, answer.trace]).to.deep.equal([true, 3, TRACED]);
-    expect(JSON.parse(renderJson(answer)).result).to.deep.equal({ reply: 3, spans: TRACED.spans });
+    cluster.traceReport = SAMPLE_TRACE;
+    const response = await runLine(createContext(cluster), 'trace size');
+    expect([response.ok, response.result, response.trace]).to.deep.equal([true, 3, SAMPLE_TRACE]);
+    expect(JSON.parse(renderJson(response)).result).to.deep.equal({ reply: 3, spans: SAMPLE_TRACE.spans });
   });
 
   it('does not run the command if the --otlp file cannot be written', async () => {
     const cluster = new FakeCluster({ 'queue.dequeue': [1, null] });
-    const { error } = await reply(contextOf(cluster), 'trace --otlp /nowhere/trace.json dequeue');
+    const { error } = await runLine(createContext(cluster), 'trace --otlp /nowhere/trace.json dequeue');
     expect([error?.code, error?.definite]).to.deep.equal(['LOCAL_FILE', true]);
-    expect(cluster.asked).to.deep.equal([]);
+    expect(cluster.requests).to.deep.equal([]);
   });
 
   it('writes one OpenTelemetry document to the --otlp file', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'trace-'));
+    const directory = mkdtempSync(join(tmpdir(), 'trace-'));
     try {
       const cluster = new FakeCluster({ 'queue.size': 3 });
-      cluster.traced = TRACED;
-      const file = join(folder, 'trace.json');
-      await reply(contextOf(cluster), `trace size --otlp ${file}`);
+      cluster.traceReport = SAMPLE_TRACE;
+      const file = join(directory, 'trace.json');
+      await runLine(createContext(cluster), `trace size --otlp ${file}`);
       const text = readFileSync(file, 'utf8');
       expect(text.trimEnd()).to.not.include('\n');
       expect(JSON.parse(text).resourceSpans).to.have.length(3);
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
   });
 
   it('renders one timeline bar per node', () => {
-    expect(formatTrace(TRACED)).to.deep.equal([
+    expect(formatTrace(SAMPLE_TRACE)).to.deep.equal([
       '11 ms, 7 of them waiting for the disk of n2',
       'n1 |-=#######################=--| 0.5 received, 1.0 sent to followers, 10 synced, 11 responded',
       'n2 |  ---##################--   | 9.0 synced (quorum reached)',
@@ -89,21 +89,21 @@ describe('`trace` command', () => {
 });
 
 describe('`slowest` command', () => {
-  const slow = (ms: number) => {
+  const slowCommand = (ms: number) => {
     const waits = [{ what: 'disk', where: 'n2', who: '', ms }] as const;
     return { command: 'enqueue(5)', client: 'web', group: 's0', index: ms, ms, since_ms: 1000, waits };
   };
   /** n1 and n2 have kept some, n3 is of an earlier release. */
   const cluster = () =>
     new FakeCluster({
-      status: ({ options }: Asked) => {
-        const slowest = { n1: [slow(9), slow(3)], n2: [slow(200)] }[options?.node ?? ''];
+      status: ({ options }: RecordedRequest) => {
+        const slowest = { n1: [slowCommand(9), slowCommand(3)], n2: [slowCommand(200)] }[options?.node ?? ''];
         return nodeState(options?.node ?? '', slowest === undefined ? {} : { slowest });
       },
     });
 
   it('lists the commands of all nodes, slowest first, and names the nodes without data', async () => {
-    const { result, notes } = await reply(contextOf(cluster()), 'slowest');
+    const { result, notes } = await runLine(createContext(cluster()), 'slowest');
     const rows = result as { ms: number; node: string; waits: string }[];
     expect(rows.map(({ ms, node }) => [ms, node])).to.deep.equal([
       [200, 'n2'],
@@ -115,7 +115,7 @@ describe('`slowest` command', () => {
   });
 
   it('queries only the node that is specified with @', async () => {
-    expect(((await reply(contextOf(cluster()), 'slowest @n1')).result as object[]).length).to.equal(2);
+    expect(((await runLine(createContext(cluster()), 'slowest @n1')).result as object[]).length).to.equal(2);
   });
 });
 
@@ -123,7 +123,7 @@ describe('`slowest` command', () => {
 describe('OpenTelemetry export of a trace', () => {
   let last = 0;
   const randomHex = (bytes: number) => (++last).toString(16).padStart(2 * bytes, '0');
-  const document = toOtlp('trace enqueue 5', TRACED, { ended_at: 1_800_000_000_000, randomHex }) as {
+  const document = toOtlp('trace enqueue 5', SAMPLE_TRACE, { ended_at: 1_800_000_000_000, randomHex }) as {
     resourceSpans: {
       resource: { attributes: { key: string; value: { stringValue: string } }[] };
       scopeSpans: { scope: { name: string }; spans: Record<string, unknown>[] }[];
@@ -139,10 +139,10 @@ describe('OpenTelemetry export of a trace', () => {
   });
 
   it('makes the command the parent of all spans, with valid names, IDs and times', () => {
-    const [root, ...parts] = spans;
+    const [root, ...children] = spans;
     expect(root).to.deep.include({ name: 'trace enqueue 5', kind: 1, endTimeUnixNano: '1800000000000000000' });
     expect(root).to.not.have.property('parentSpanId');
-    expect(new Set(spans.map(({ spanId }) => spanId)).size).to.equal(TRACED.spans.length + 1);
+    expect(new Set(spans.map(({ spanId }) => spanId)).size).to.equal(SAMPLE_TRACE.spans.length + 1);
     for (const span of spans) {
       expect(span['traceId'])
         .to.match(/^[0-9a-f]{32}$/)
@@ -151,6 +151,6 @@ describe('OpenTelemetry export of a trace', () => {
       expect(span['name']).to.be.a('string').and.not.equal('');
       expect(BigInt(span['endTimeUnixNano'] as string) >= BigInt(span['startTimeUnixNano'] as string)).to.equal(true);
     }
-    for (const part of parts) expect(part['parentSpanId']).to.equal(root?.['spanId']);
+    for (const child of children) expect(child['parentSpanId']).to.equal(root?.['spanId']);
   });
 });

@@ -2,7 +2,7 @@
 import type { TraceReport } from '../../protocol/client/types.js';
 
 /** 11 ms: over n1 to the disk of n2, while n3 was slower. */
-export const TRACED: TraceReport = {
+export const SAMPLE_TRACE: TraceReport = {
   text: '11 ms, 7 of them waiting for the disk of n2',
   spans: [
     { where: 'client', what: 'way', who: 'n1', at_us: 0, us: 500, waited: true },

@@ -5,7 +5,7 @@ import type { Scheduler } from '../../protocol/env.js';
 import { VirtualTime } from './virtual-time.js';
 
 /** An event loop run by hand, phase by phase: what is deferred in a phase runs in the next one. */
-class Loop implements Scheduler {
+class ManualEventLoop implements Scheduler {
   #timers: (() => void)[] = [];
   #deferred: (() => void)[] = [];
 
@@ -18,7 +18,7 @@ class Loop implements Scheduler {
     this.#timers.push(task);
     return {
       cancel: () => {
-        this.#timers = this.#timers.filter((one) => one !== task);
+        this.#timers = this.#timers.filter((timer) => timer !== task);
       },
     };
   }
@@ -28,34 +28,34 @@ class Loop implements Scheduler {
   timers(): void {
     for (const task of this.#timers.splice(0)) task();
   }
-  defers(): void {
+  runDeferred(): void {
     for (const task of this.#deferred.splice(0)) task();
   }
 }
 
 describe('main loop iteration', () => {
   let time: VirtualTime;
-  let turn: MainLoop;
+  let iteration: MainLoop;
   let events: string[];
   /** The deadline that the end of a turn tells, and the one from the next tick on. */
   let deadline: number;
-  let next: number;
+  let nextDeadline: number;
   let onEnd: () => void;
 
   beforeEach(() => {
     time = new VirtualTime();
     events = [];
     deadline = Number.POSITIVE_INFINITY;
-    next = Number.POSITIVE_INFINITY;
+    nextDeadline = Number.POSITIVE_INFINITY;
     onEnd = () => {};
-    turn = new MainLoop(time, {
+    iteration = new MainLoop(time, {
       tick: (now) => {
         events.push(`tick ${now}`);
-        deadline = next;
-        next = Number.POSITIVE_INFINITY;
+        deadline = nextDeadline;
+        nextDeadline = Number.POSITIVE_INFINITY;
       },
-      endIteration: (now, answersOnly) => {
-        events.push(`${answersOnly ? 'answers' : 'end'} ${now}`);
+      endIteration: (now, responsesOnly) => {
+        events.push(`${responsesOnly ? 'answers' : 'end'} ${now}`);
         onEnd();
         return deadline;
       },
@@ -63,20 +63,20 @@ describe('main loop iteration', () => {
   });
 
   it('ends once, asynchronously, for all input that has arrived', () => {
-    for (let i = 0; i < 5; i++) turn.wake();
+    for (let i = 0; i < 5; i++) iteration.wake();
     expect(events).to.deep.equal([]);
     time.settle();
     expect(events).to.deep.equal(['end 0']);
   });
 
   it('reports whether only responses are pending', () => {
-    turn.wakeForResponses();
+    iteration.wakeForResponses();
     time.settle();
-    turn.wakeForResponses();
-    turn.wake();
-    turn.wakeForResponses();
+    iteration.wakeForResponses();
+    iteration.wake();
+    iteration.wakeForResponses();
     time.settle();
-    turn.wakeForResponses();
+    iteration.wakeForResponses();
     time.settle();
     expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
   });
@@ -84,18 +84,18 @@ describe('main loop iteration', () => {
   it('runs again if it is woken while ending', () => {
     onEnd = () => {
       onEnd = () => {};
-      turn.wake();
+      iteration.wake();
     };
-    turn.wake();
+    iteration.wake();
     time.settle();
     expect(events).to.deep.equal(['end 0', 'end 0']);
   });
 
   it('ticks at the deadline, and then waits for the next deadline', () => {
     deadline = 100;
-    turn.wake();
+    iteration.wake();
     time.settle();
-    next = 250;
+    nextDeadline = 250;
     time.pass(99);
     expect(events).to.deep.equal(['end 0']);
     time.pass(1);
@@ -106,22 +106,22 @@ describe('main loop iteration', () => {
 
   it('reschedules its timer if an iteration returns an earlier deadline', () => {
     deadline = 1000;
-    turn.wake();
+    iteration.wake();
     time.settle();
     deadline = 200;
-    turn.wake();
+    iteration.wake();
     time.pass(200);
     expect(events).to.include('tick 200');
   });
 
   it('does not tick early if the deadline has moved later', () => {
     deadline = 100;
-    turn.wake();
+    iteration.wake();
     time.settle();
     for (let at = 10; at <= 90; at += 10) {
       time.pass(10);
       deadline = at + 100;
-      turn.wake();
+      iteration.wake();
       time.settle();
     }
     events = [];
@@ -134,24 +134,24 @@ describe('main loop iteration', () => {
   it('ticks immediately if the deadline has already passed', () => {
     time.pass(50);
     deadline = 20;
-    turn.wake();
+    iteration.wake();
     time.settle();
     time.pass(1);
     expect(events).to.deep.equal(['end 50', 'tick 50', 'end 50']);
   });
 
   describe('after an event loop stall', () => {
-    let loop: Loop;
+    let loop: ManualEventLoop;
 
     beforeEach(() => {
-      loop = new Loop();
+      loop = new ManualEventLoop();
       const endIteration = () => {
         events.push('end');
         return 100;
       };
-      turn = new MainLoop(loop, { tick: () => events.push('tick'), endIteration });
-      turn.wake();
-      loop.defers();
+      iteration = new MainLoop(loop, { tick: () => events.push('tick'), endIteration });
+      iteration.wake();
+      loop.runDeferred();
       events = [];
       // It is late, the timer is due, and a heartbeat waits in a socket.
       loop.time = 500;
@@ -161,34 +161,34 @@ describe('main loop iteration', () => {
     it('reads pending input before it handles the timeout', () => {
       expect(events).to.deep.equal([]);
       events.push('heartbeat');
-      loop.defers();
-      loop.defers();
+      loop.runDeferred();
+      loop.runDeferred();
       expect(events.slice(0, 2)).to.deep.equal(['heartbeat', 'tick']);
     });
 
     it('yields twice, so that input that is read one phase later still precedes the tick', () => {
-      loop.defers();
+      loop.runDeferred();
       events.push('heartbeat');
-      loop.defers();
-      loop.defers();
+      loop.runDeferred();
+      loop.runDeferred();
       expect(events).to.deep.equal(['heartbeat', 'tick', 'end']);
     });
 
     it('does nothing if it is stopped between the timer and the deadline check', () => {
-      turn.stop();
-      loop.defers();
-      loop.defers();
+      iteration.stop();
+      loop.runDeferred();
+      loop.runDeferred();
       expect(events).to.deep.equal([]);
     });
   });
 
   it('does nothing after it is stopped', () => {
     deadline = 100;
-    turn.wake();
+    iteration.wake();
     time.settle();
-    turn.wake();
-    turn.stop();
-    turn.wake();
+    iteration.wake();
+    iteration.stop();
+    iteration.wake();
     time.pass(1000);
     expect(events).to.deep.equal(['end 0']);
   });

@@ -6,13 +6,13 @@ import { DEFAULT_OPTIONS, type GlobalOptions } from '../../tui/options.js';
 import { OutputWriter } from '../../tui/plain/output.js';
 import type { ReplyError } from '../../tui/session/reply.js';
 import { awaitNodesStarted, down, throwIfNodeFailed, up } from '../../tui/shell/up-down.js';
-import { FakeKeeper } from './terminal-fakes.js';
+import { FakeSupervisor } from './terminal-fakes.js';
 
 /** A file that is not there: nothing is ever started or stopped here. */
-const NOWHERE = { ...DEFAULT_OPTIONS, config: '/nonexistent/local.yaml', json: true };
+const MISSING_CONFIG = { ...DEFAULT_OPTIONS, config: '/nonexistent/local.yaml', json: true };
 
 /** The error that it answers with, and the exit code. */
-async function answer(word: typeof up, options: Partial<GlobalOptions>): Promise<[ReplyError, number]> {
+async function runForError(command: typeof up, options: Partial<GlobalOptions>): Promise<[ReplyError, number]> {
   let text = '';
   const out = new Writable({
     write(chunk, _encoding, done) {
@@ -20,30 +20,31 @@ async function answer(word: typeof up, options: Partial<GlobalOptions>): Promise
       done();
     },
   });
-  const code = await word({ ...NOWHERE, ...options }, new OutputWriter(out));
+  const code = await command({ ...MISSING_CONFIG, ...options }, new OutputWriter(out));
   return [JSON.parse(text).error, code];
 }
 
 /** The code of that error, and the exit code. */
-async function refusal(word: typeof up, options: Partial<GlobalOptions>): Promise<[string, number]> {
-  const [error, code] = await answer(word, options);
+async function runForCodes(command: typeof up, options: Partial<GlobalOptions>): Promise<[string, number]> {
+  const [error, code] = await runForError(command, options);
   return [error.code, code];
 }
 
 describe('concord up and down', () => {
   it('fail with a usage error if --connect or --temp selects another cluster', async () => {
-    for (const word of [up, down]) {
-      expect(await refusal(word, { connect: ['127.0.0.1:1'] })).to.deep.equal(['USAGE', 2]);
-      expect(await refusal(word, { temp: true })).to.deep.equal(['USAGE', 2]);
+    for (const command of [up, down]) {
+      expect(await runForCodes(command, { connect: ['127.0.0.1:1'] })).to.deep.equal(['USAGE', 2]);
+      expect(await runForCodes(command, { temp: true })).to.deep.equal(['USAGE', 2]);
     }
   });
 
   it('are rejected with --readonly', async () => {
-    for (const word of [up, down]) expect(await refusal(word, { readonly: true })).to.deep.equal(['NOT_ALLOWED', 1]);
+    for (const command of [up, down])
+      expect(await runForCodes(command, { readonly: true })).to.deep.equal(['NOT_ALLOWED', 1]);
   });
 
   it('report a missing configuration file without referring to a line in it', async () => {
-    const [error] = await answer(up, {});
+    const [error] = await runForError(up, {});
     expect(error.message).to.equal('cannot read /nonexistent/local.yaml: no such file or directory');
     expect(error.hint).to.not.contain('line');
   });
@@ -54,10 +55,10 @@ describe('concord up and down', () => {
     });
 
     it('restarts the node on the next `up`, because the cause may have been fixed', async () => {
-      const keeper = new FakeKeeper();
-      keeper.nodes = [node('n1', 'running'), node('n2', 'killed'), node('n3', 'failed', 'no space left')];
-      await awaitNodesStarted(keeper);
-      expect(keeper.orders).to.deep.equal([['start', 'n3']]);
+      const supervisor = new FakeSupervisor();
+      supervisor.nodes = [node('n1', 'running'), node('n2', 'killed'), node('n3', 'failed', 'no space left')];
+      await awaitNodesStarted(supervisor);
+      expect(supervisor.requests).to.deep.equal([['start', 'n3']]);
     });
 
     it('reports the failure together with the nodes that are still running', () => {

@@ -8,55 +8,61 @@ import { moveData } from '../../tui/cluster/locate.js';
 import { toPersistentDirectory } from '../../tui/cluster/user-folder.js';
 
 describe('data directory of an installed Concord', () => {
-  const kept = (told: string, environment = {}, platform: NodeJS.Platform = 'linux') =>
-    toPersistentDirectory(told, { platform, home: '/home/ann', environment });
-  const PACKAGED = '/srv/app/node_modules/concord/data/local';
+  const resolveDirectory = (configured: string, environment = {}, platform: NodeJS.Platform = 'linux') =>
+    toPersistentDirectory(configured, { platform, home: '/home/ann', environment });
+  const PACKAGE_DATA = '/srv/app/node_modules/concord/data/local';
 
   it("is in the user's data directory, following the platform's convention", () => {
-    expect(kept(PACKAGED)).to.equal('/home/ann/.local/share/concord/local');
-    expect(kept(PACKAGED, { XDG_DATA_HOME: '/data' })).to.equal('/data/concord/local');
-    expect(kept(PACKAGED, { XDG_DATA_HOME: 'relative' })).to.equal('/home/ann/.local/share/concord/local');
-    expect(kept(PACKAGED, {}, 'darwin')).to.equal('/home/ann/Library/Application Support/concord/local');
+    expect(resolveDirectory(PACKAGE_DATA)).to.equal('/home/ann/.local/share/concord/local');
+    expect(resolveDirectory(PACKAGE_DATA, { XDG_DATA_HOME: '/data' })).to.equal('/data/concord/local');
+    expect(resolveDirectory(PACKAGE_DATA, { XDG_DATA_HOME: 'relative' })).to.equal(
+      '/home/ann/.local/share/concord/local',
+    );
+    expect(resolveDirectory(PACKAGE_DATA, {}, 'darwin')).to.equal(
+      '/home/ann/Library/Application Support/concord/local',
+    );
   });
 
   it('is the configured directory if that is outside node_modules', () => {
-    expect(kept('/home/ann/concord/data/local', { XDG_DATA_HOME: '/data' })).to.equal('/home/ann/concord/data/local');
+    expect(resolveDirectory('/home/ann/concord/data/local', { XDG_DATA_HOME: '/data' })).to.equal(
+      '/home/ann/concord/data/local',
+    );
   });
 
   describe('with existing data in the package directory', () => {
     let home = '';
-    let old = '';
-    let folder = '';
+    let oldDirectory = '';
+    let directory = '';
     beforeEach(() => {
       home = mkdtempSync(join(tmpdir(), 'concord-move-'));
-      old = join(home, 'package');
-      folder = join(home, 'share', 'concord', 'local');
-      mkdirSync(join(old, 'n1'), { recursive: true });
-      writeFileSync(join(old, 'cluster.json'), 'old');
+      oldDirectory = join(home, 'package');
+      directory = join(home, 'share', 'concord', 'local');
+      mkdirSync(join(oldDirectory, 'n1'), { recursive: true });
+      writeFileSync(join(oldDirectory, 'cluster.json'), 'old');
     });
     afterEach(() => rmSync(home, { recursive: true }));
 
     it('moves the data once', async () => {
-      await moveData(old, folder);
-      await moveData(old, folder);
-      expect(readFileSync(join(folder, 'cluster.json'), 'utf8')).to.equal('old');
-      expect(existsSync(join(folder, 'n1'))).to.equal(true);
-      expect(existsSync(old)).to.equal(false);
+      await moveData(oldDirectory, directory);
+      await moveData(oldDirectory, directory);
+      expect(readFileSync(join(directory, 'cluster.json'), 'utf8')).to.equal('old');
+      expect(existsSync(join(directory, 'n1'))).to.equal(true);
+      expect(existsSync(oldDirectory)).to.equal(false);
     });
 
     it('fails with the old location and changes nothing if the destination already has data', async () => {
-      mkdirSync(folder, { recursive: true });
-      writeFileSync(join(folder, 'cluster.json'), 'new');
-      let refused: ConcordError | undefined;
+      mkdirSync(directory, { recursive: true });
+      writeFileSync(join(directory, 'cluster.json'), 'new');
+      let rejection: ConcordError | undefined;
       try {
-        await moveData(old, folder);
+        await moveData(oldDirectory, directory);
       } catch (error) {
-        refused = error as ConcordError;
+        rejection = error as ConcordError;
       }
-      expect(refused?.code).to.equal('START_FAILED');
-      expect(refused?.message).to.contain(old).and.contain('--data');
-      expect(readFileSync(join(old, 'cluster.json'), 'utf8')).to.equal('old');
-      expect(readFileSync(join(folder, 'cluster.json'), 'utf8')).to.equal('new');
+      expect(rejection?.code).to.equal('START_FAILED');
+      expect(rejection?.message).to.contain(oldDirectory).and.contain('--data');
+      expect(readFileSync(join(oldDirectory, 'cluster.json'), 'utf8')).to.equal('old');
+      expect(readFileSync(join(directory, 'cluster.json'), 'utf8')).to.equal('new');
     });
   });
 });

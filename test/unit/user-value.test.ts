@@ -40,12 +40,12 @@ describe('encoding of user values', () => {
     fc.assert(fc.property(anything, hasBytesOfCodec), { numRuns: 300 });
     const sizes = [0, 15, 16, 31, 32, 254, 255, 256, 65_535, 65_536];
     const numbers = [5, 7, 8, 15, 16, 31, 32, 53].flatMap((bits) => [2 ** bits - 1, 2 ** bits, 2 ** bits + 1]);
-    const omitting = (size: number) =>
+    const objectWithUndefined = (size: number) =>
       Object.fromEntries(Array.from({ length: size }, (_, i) => [`k${i}`, i % 9 === 1 ? undefined : i]));
     const edges = [
       ...sizes.flatMap((size) => ['x'.repeat(size), 'é'.repeat(size), new Uint8Array(size).fill(1)]),
       ...numbers.flatMap((number) => [number, -number]),
-      ...[2, 15, 16, 17, 18, 300].map(omitting),
+      ...[2, 15, 16, 17, 18, 300].map(objectWithUndefined),
       [-0, 0.5, Number.NaN, Number.NEGATIVE_INFINITY],
       Object.assign([1], { toJSON: () => 2 }),
       Object.defineProperty({ a: 1 }, 'toJSON', { value: () => 2 }),
@@ -53,7 +53,7 @@ describe('encoding of user values', () => {
     for (const edge of edges) expect(encodeValue({ edge, z: 1 }).equals(encode({ edge, z: 1 }))).to.equal(true);
   });
 
-  const likeJson: Record<string, unknown> = {
+  const jsonCases: Record<string, unknown> = {
     'a class instance': new Order(),
     'an inherited toJSON': { url: new URL('https://example.com/a') },
     'the key that toJSON receives': { a: { toJSON: (key: string) => key }, b: [{ toJSON: (key: string) => key }] },
@@ -70,7 +70,7 @@ describe('encoding of user values', () => {
     'an object that occurs twice': Array(2).fill({ a: 1 }),
     'keys that are special to msgpack-lite': { _isUint64BE: true, constructor: { name: 'Date' } },
   };
-  for (const [name, value] of Object.entries(likeJson))
+  for (const [name, value] of Object.entries(jsonCases))
     it(`behaves like JSON for ${name}`, () =>
       expect(roundTrip(value)).to.deep.equal(JSON.parse(JSON.stringify(value))));
 
@@ -95,7 +95,7 @@ describe('encoding of user values', () => {
     expect(roundTrip(value)).to.deep.equal({ at: new Date(5), bytes: Buffer.from([1]), list: [2], row: { id: 3 } });
   });
 
-  const lossy = {
+  const lossyCases = {
     'a Map': 'Object.assign(new Map([[1, 2]]), { label: 1 })',
     'a Set': 'new Set([1])',
     'a WeakMap': 'new WeakMap()',
@@ -110,7 +110,7 @@ describe('encoding of user values', () => {
     'an invalid Date': 'new Date(NaN)',
     'a string with an unpaired surrogate': '"\\ud800"',
   };
-  for (const [name, source] of Object.entries(lossy))
+  for (const [name, source] of Object.entries(lossyCases))
     it(`rejects ${name} and reports its path`, () => {
       const { code, message, details } = errorOf({ ok: {}, rows: [0, { bad: runInNewContext(source) }] });
       expect([code, details]).to.deep.equal(['INVALID', { path: 'rows.1.bad' }]);

@@ -10,7 +10,7 @@ import { generateSecret, hashSecret, parseSecret } from '../../protocol/secret.j
 
 const ROOT = Buffer.alloc(16, 7);
 const CLUSTER = { tls_name: 'concord', authorityId: ROOT };
-const JOBS = [['write', 'queue', 'jobs']] as const;
+const JOBS_PERMISSIONS = [['write', 'queue', 'jobs']] as const;
 
 describe('secret format', () => {
   it("encodes the user, the cluster name and the fingerprint of the cluster's CA", () => {
@@ -22,7 +22,7 @@ describe('secret format', () => {
 
   it('rejects a secret with missing or extra characters', () => {
     const { text } = generateSecret('resizer', CLUSTER);
-    for (const wrong of [
+    for (const malformed of [
       '',
       'resizer',
       text.slice(1 + 'resizer'.length),
@@ -31,7 +31,7 @@ describe('secret format', () => {
       `${text} `,
       `a b${text}`,
     ])
-      expect(parseSecret(wrong), wrong).to.equal(undefined);
+      expect(parseSecret(malformed), malformed).to.equal(undefined);
   });
 });
 
@@ -43,10 +43,10 @@ describe('user service', () => {
 
   function run<N extends OperationName>(name: N, argument: ArgumentOf<N>, time = 0): unknown {
     const isOpen = name === 'session.open';
-    const place = { group: 'c', session: isOpen ? 0 : 1, lane: isOpen ? 0 : ++lane, confirmed: 0, deadline_ms: 0 };
-    const about = { name: '', fence: '', principal: '' };
+    const position = { group: 'c', session: isOpen ? 0 : 1, lane: isOpen ? 0 : ++lane, confirmed: 0, deadline_ms: 0 };
+    const target = { name: '', fence: '', principal: '' };
     const body = encode(argument);
-    const bytes = encodeEnvelope({ ...place, ...about, operation: OPERATIONS[name].number, body });
+    const bytes = encodeEnvelope({ ...position, ...target, operation: OPERATIONS[name].number, body });
     const { outcome } = machine.applyEntry(encodeCommandEntry(bytes), { index: ++index, term: 1, time });
     return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'refusal' ? outcome.code : outcome;
   }
@@ -54,25 +54,29 @@ describe('user service', () => {
   before(() => run('session.open', ['operator', 10_000]));
 
   it('creates a user with permissions and a secret, and keeps the old secret valid during a rotation', () => {
-    expect(run('user.set', ['resizer', JOBS as never, 0, first, 0])).to.deep.equal([JOBS, 1]);
-    expect(run('user.set', ['resizer', null, 1, second, 0])).to.deep.equal([JOBS, 2]);
+    expect(run('user.set', ['resizer', JOBS_PERMISSIONS as never, 0, first, 0])).to.deep.equal([JOBS_PERMISSIONS, 1]);
+    expect(run('user.set', ['resizer', null, 1, second, 0])).to.deep.equal([JOBS_PERMISSIONS, 2]);
     expect([first, second, third].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([
       true,
       true,
       false,
     ]);
-    expect(run('user.set', ['resizer', null, 1, null, 0])).to.deep.equal([JOBS, 1]);
+    expect(run('user.set', ['resizer', null, 1, null, 0])).to.deep.equal([JOBS_PERMISSIONS, 1]);
     expect([first, second].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([false, true]);
     expect(users.verifySecret('nobody', first)).to.equal(false);
   });
 
   it('accepts the backup permission only after the switch to the rules of 0.3.0', () => {
     const { machine: fresh } = createCoordinationMachine();
-    const apply = (at: number, version: number, session: number, name: OperationName, argument: unknown) => {
-      const place = { group: 'c', session, lane: at - 1, confirmed: 0, deadline_ms: 0, name: '', fence: '' };
-      const envelope = { ...place, principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
-      return fresh.applyEntry(encodeCommandEntry(encodeEnvelope(envelope)), { index: at, term: 1, time: 0, version })
-        .outcome;
+    const apply = (entryIndex: number, version: number, session: number, name: OperationName, argument: unknown) => {
+      const position = { group: 'c', session, lane: entryIndex - 1, confirmed: 0, deadline_ms: 0, name: '', fence: '' };
+      const envelope = { ...position, principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
+      return fresh.applyEntry(encodeCommandEntry(encodeEnvelope(envelope)), {
+        index: entryIndex,
+        term: 1,
+        time: 0,
+        version,
+      }).outcome;
     };
     const nightly = ['nightly', [['backup', '', '']], 0, null, 0];
     apply(1, 3, 0, 'session.open', ['operator', 10_000]);
@@ -106,21 +110,21 @@ describe('user service', () => {
     expect(listed()).to.deep.equal([['dan', [next, null]]]);
     expect([first, second, third].map((hash) => users.verifySecret('dan', hash))).to.deep.equal([true, false, true]);
     run('user.secret', ['dan', second, next, false], 61_000);
-    run('user.set', ['dan', JOBS as never, 2, null, 0], 61_000);
+    run('user.set', ['dan', JOBS_PERMISSIONS as never, 2, null, 0], 61_000);
     expect(listed()).to.deep.equal([['dan', [next, next]]]);
     expect(run('user.secret', ['dan', second, Buffer.alloc(3), false], 61_000)).to.equal('INVALID');
     expect(run('user.secret', ['nobody', second, next, false], 61_000)).to.equal('NO_SUCH_USER');
   });
 
   it('restores users after a restart', () => {
-    const again = new Tables();
-    const restarted = createCoordinationMachine(again);
-    for (const [key, value] of tables.rows()) again.loadRow(key, value);
+    const restoredTables = new Tables();
+    const restarted = createCoordinationMachine(restoredTables);
+    for (const [key, value] of tables.rows()) restoredTables.loadRow(key, value);
     restarted.machine.onRestored(61_000);
     ({ machine, users } = restarted);
     expect(users.verifySecret('resizer', second)).to.equal(true);
     expect(users.find('dan')?.authorities).to.have.length(2);
-    expect(again.fingerprint()).to.equal(tables.fingerprint());
+    expect(restoredTables.fingerprint()).to.equal(tables.fingerprint());
   });
 
   it('removes a user, and returns null for a repeated removal', () => {

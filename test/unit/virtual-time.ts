@@ -1,7 +1,7 @@
 /** Time for tests of code that is handed a scheduler: it stands still until the test runs it. */
 import type { Random, Scheduler } from '../../protocol/env.js';
 
-interface Task {
+interface ScheduledTask {
   readonly due: number;
   readonly run: () => void;
   cancelled: boolean;
@@ -9,7 +9,7 @@ interface Task {
 
 export class VirtualTime implements Scheduler {
   #time = 0;
-  #timers: Task[] = [];
+  #timers: ScheduledTask[] = [];
   #deferred: (() => void)[] = [];
 
   now(): number {
@@ -43,7 +43,7 @@ export class VirtualTime implements Scheduler {
   pass(ms: number): void {
     const end = this.#time + ms;
     this.settle();
-    for (let next = this.#next(end); next !== undefined; next = this.#next(end)) {
+    for (let next = this.#takeDueTask(end); next !== undefined; next = this.#takeDueTask(end)) {
       this.#time = Math.max(this.#time, next.due);
       next.run();
       this.settle();
@@ -58,7 +58,7 @@ export class VirtualTime implements Scheduler {
     return task !== undefined;
   }
 
-  #next(end: number): Task | undefined {
+  #takeDueTask(end: number): ScheduledTask | undefined {
     this.#timers = this.#timers.filter((task) => !task.cancelled);
     const [first] = this.#timers;
     return first !== undefined && first.due <= end ? this.#timers.shift() : undefined;
@@ -66,7 +66,7 @@ export class VirtualTime implements Scheduler {
 }
 
 /** Random numbers that are the same every time (xorshift32). `seed` must not be 0. */
-export function seeded(seed: number): Random {
+export function xorshiftRandom(seed: number): Random {
   let state = seed >>> 0;
   return {
     uint32() {

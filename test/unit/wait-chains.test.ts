@@ -3,24 +3,26 @@ import { expect } from 'chai';
 import { drawWaitGraph, type WaitEdge } from '../../tui/words/wait-chains.js';
 
 /** `14/1 a(x) 17/1(s)`: 14/1 waits in x for the lock a that 17/1 holds in s. */
-function edge(text: string): WaitEdge {
-  const [, waiter, lock, asked, holder, held] = /^(\S+) (\S+)\((.)\) (.+)\((.)\)$/.exec(text) as unknown as string[];
-  const party = (name = '', mode = '') => {
+function parseEdge(text: string): WaitEdge {
+  const [, waiter, lock, requestedMode, holder, heldMode] = /^(\S+) (\S+)\((.)\) (.+)\((.)\)$/.exec(
+    text,
+  ) as unknown as string[];
+  const createOwner = (name = '', mode = '') => {
     const [session, owner] = name.split('/').map(Number);
     return { session: session ?? 0, client: null, owner: owner ?? 0, mode: mode === '-' ? null : mode };
   };
-  return { waiter: party(waiter, asked), holder: party(holder, held), lock: lock ?? '' };
+  return { waiter: createOwner(waiter, requestedMode), holder: createOwner(holder, heldMode), lock: lock ?? '' };
 }
 
-const drawn = (...edges: string[]) => drawWaitGraph(edges.map(edge));
+const render = (...edges: string[]) => drawWaitGraph(edges.map(parseEdge));
 
 describe('rendering of lock wait chains', () => {
   it('reports that no lock has waiters', () => {
-    expect(drawn()).to.deep.equal(['no lock has waiters']);
+    expect(render()).to.deep.equal(['no lock has waiters']);
   });
 
   it('prints a tree for each holder that is not waiting, with its waiters indented below it', () => {
-    expect(drawn('14/1 build(x) 17/1(s)', '15/1 build(x) 17/1(s)', '17/1 deploy(s) 20/1(x)', '9/1 a(x) 8/2(x)'))
+    expect(render('14/1 build(x) 17/1(s)', '15/1 build(x) 17/1(s)', '17/1 deploy(s) 20/1(x)', '9/1 a(x) 8/2(x)'))
       .to.deep //
       .equal([
         '20/1 holds deploy (x)',
@@ -33,20 +35,25 @@ describe('rendering of lock wait chains', () => {
   });
 
   it('labels owners by client name, and adds IDs to distinguish owners of the same client', () => {
-    const party = (client: string, session: number, owner: number, mode: string) => ({ session, client, owner, mode });
-    const [ann, ben] = [party('ann', 20, 1, 'x'), party('ben', 17, 1, 's')];
+    const createOwner = (client: string, session: number, owner: number, mode: string) => ({
+      session,
+      client,
+      owner,
+      mode,
+    });
+    const [ann, ben] = [createOwner('ann', 20, 1, 'x'), createOwner('ben', 17, 1, 's')];
     expect(drawWaitGraph([{ waiter: ben, holder: ann, lock: 'a' }])).to.deep.equal([
       'ann holds a (x)',
       '  ben waits for a (s), held by ann (x)',
     ]);
-    expect(drawWaitGraph([{ waiter: party('ann', 20, 2, 's'), holder: ann, lock: 'a' }])).to.deep.equal([
+    expect(drawWaitGraph([{ waiter: createOwner('ann', 20, 2, 's'), holder: ann, lock: 'a' }])).to.deep.equal([
       'ann (20/1) holds a (x)',
       '  ann (20/2) waits for a (s), held by ann (20/1) (x)',
     ]);
   });
 
   it('expands an owner that waits for several holders only once', () => {
-    expect(drawn('3/1 a(x) 1/1(s)', '3/1 a(x) 2/1(s)', '4/1 b(x) 3/1(x)')).to.deep.equal([
+    expect(render('3/1 a(x) 1/1(s)', '3/1 a(x) 2/1(s)', '4/1 b(x) 3/1(x)')).to.deep.equal([
       '1/1 holds a (s)',
       '  3/1 waits for a (x), held by 1/1 (s)',
       '    4/1 waits for b (x), held by 3/1 (x)',
@@ -56,11 +63,11 @@ describe('rendering of lock wait chains', () => {
   });
 
   it('distinguishes a waiter that is ahead in the queue from a holder', () => {
-    expect(drawn('2/1 a(s) 1/1(-)')).to.deep.equal(['1/1', '  2/1 waits for a (s), queued behind 1/1']);
+    expect(render('2/1 a(s) 1/1(-)')).to.deep.equal(['1/1', '  2/1 waits for a (s), queued behind 1/1']);
   });
 
   it('terminates on a cycle and prints each of its edges', () => {
-    expect(drawn('1/1 a(x) 2/1(x)', '2/1 b(x) 1/1(x)')).to.deep.equal([
+    expect(render('1/1 a(x) 2/1(x)', '2/1 b(x) 1/1(x)')).to.deep.equal([
       '2/1',
       '  1/1 waits for a (x), held by 2/1 (x)',
       '    2/1 waits for b (x), held by 1/1 (x), as above',
@@ -71,7 +78,9 @@ describe('rendering of lock wait chains', () => {
     const layers = Array.from({ length: 10 }, (_, i) => [`${2 * i + 1}/1`, `${2 * i + 2}/1`]);
     const edges = layers
       .slice(1)
-      .flatMap((layer, i) => layer.flatMap((one) => (layers[i] ?? []).map((other) => `${one} k${i}(s) ${other}(x)`)));
-    expect(drawn(...edges)).to.have.length(edges.length + 2);
+      .flatMap((layer, i) =>
+        layer.flatMap((waiterName) => (layers[i] ?? []).map((holderName) => `${waiterName} k${i}(s) ${holderName}(x)`)),
+      );
+    expect(render(...edges)).to.have.length(edges.length + 2);
   });
 });

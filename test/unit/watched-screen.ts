@@ -9,7 +9,7 @@ import { FakeClock } from '../terminal/fake-clock.js';
 import { healthyEvents, localNode } from '../terminal/screen-world.js';
 
 /** A screen that is told things. */
-export class Watched {
+export class HeadlessScreen {
   readonly clock = new FakeClock();
   readonly recording = new Recording();
   readonly store = new ReducerStore(
@@ -19,17 +19,17 @@ export class Watched {
     this.recording.onAction,
   );
 
-  tell(...news: Observation[]): this {
-    for (const each of news) this.store.dispatch({ kind: 'observation', news: each }, 'soon');
+  observe(...observations: Observation[]): this {
+    for (const item of observations) this.store.dispatch({ kind: 'observation', news: item }, 'soon');
     return this;
   }
 
-  processes(...states: Parameters<typeof localNode>[]): this {
-    this.store.dispatch({ kind: 'processes', nodes: states.map((each) => localNode(...each)) });
+  setProcesses(...states: Parameters<typeof localNode>[]): this {
+    this.store.dispatch({ kind: 'processes', nodes: states.map((item) => localNode(...item)) });
     return this;
   }
 
-  pass(ms: number): this {
+  advance(ms: number): this {
     this.clock.advance(ms);
     this.store.dispatch({ kind: 'tick' });
     return this;
@@ -49,15 +49,15 @@ export class Watched {
     return conditionOf(this.state, this.node(id));
   }
 
-  stale(id: string): number | null {
+  staleFor_ms(id: string): number | null {
     return staleDuration(this.state, this.node(id));
   }
 
   /** The feed from its event number `from` on. */
-  feed(from = 0): string[] {
+  eventTexts(from = 0): string[] {
     return this.state.feed.slice(from).map((event) => event.text);
   }
 }
 
 /** One of a healthy cluster of three. */
-export const watched = () => new Watched().tell(...healthyEvents());
+export const healthyScreen = () => new HeadlessScreen().observe(...healthyEvents());

@@ -3,28 +3,36 @@ import { expect } from 'chai';
 import { describePlacement, type NodeVerdict } from '../../node/shards/explain.js';
 
 /** `n1 n2/full n3/room`: what became of each node behind the shard. */
-function verdicts(text: string): NodeVerdict[] {
-  return text.split(' ').map((word) => {
-    const [node = '', verdict = 'chosen'] = word.split('/');
+function parseDecisions(text: string): NodeVerdict[] {
+  return text.split(' ').map((token) => {
+    const [node = '', verdict = 'chosen'] = token.split('/');
     return { node, load: 1, verdict: verdict as NodeVerdict['verdict'] };
   });
 }
 
-function why(name: string, replicas: string, leader: string, hashed = name): string {
-  const explanation = { hashed, hash: 5, group: 's7', replicas: verdicts(replicas), leader: verdicts(leader) };
+function explainPlacement(name: string, replicas: string, leader: string, hashed = name): string {
+  const explanation = {
+    hashed,
+    hash: 5,
+    group: 's7',
+    replicas: parseDecisions(replicas),
+    leader: parseDecisions(leader),
+  };
   return describePlacement(name, explanation);
 }
 
 describe("text that explains a queue's placement", () => {
   it('names only the hash and the hash ring if no node was skipped', () => {
-    expect(why('jobs', 'n3 n1 n2', 'n3')).to.equal('its hash selects shard s7, which the hash ring places on n3 n1 n2');
-    expect(why('jobs{a}', 'n3', 'n3', 'a')).to.equal(
+    expect(explainPlacement('jobs', 'n3 n1 n2', 'n3')).to.equal(
+      'its hash selects shard s7, which the hash ring places on n3 n1 n2',
+    );
+    expect(explainPlacement('jobs{a}', 'n3', 'n3', 'a')).to.equal(
       'the hash of a selects shard s7, which the hash ring places on n3',
     );
   });
 
   it('names each skipped node and the reason', () => {
-    expect(why('jobs', 'n3 n1/full n4 n5/room n2', 'n3/full n4')).to.equal(
+    expect(explainPlacement('jobs', 'n3 n1/full n4 n5/room n2', 'n3/full n4')).to.equal(
       'its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1 (enough replicas already), skipping n5 (to avoid moving a replica); ' +
         'n4 is the preferred leader, because n3 leads enough shards',
     );

@@ -9,7 +9,7 @@ import type { LimitDeclaration, ServiceDeclaration } from '../../protocol/servic
 import { mergeDeclarations, SERVICES } from '../../protocol/services/services.js';
 import { hashedPart, hashName, shardOf } from '../../protocol/shards.js';
 
-const SENDERS: Record<SenderRole, string> = {
+const SENDER_LABELS: Record<SenderRole, string> = {
   both: 'either side',
   client: 'client to node',
   node: 'node to client',
@@ -17,16 +17,16 @@ const SENDERS: Record<SenderRole, string> = {
 };
 
 /** Which group serves the operations of a service. */
-const HOMES: Record<ServiceDeclaration['home'], string> = { c: '`c`', shard: 'shard', any: 'any' };
+const GROUP_LABELS: Record<ServiceDeclaration['home'], string> = { c: '`c`', shard: 'shard', any: 'any' };
 
 const TYPES_BY_MAX = new Map([
   [0xffff_ffff, 'u32'],
   [Number.MAX_SAFE_INTEGER, 'u53'],
 ]);
 
-const PARTS = { shards, envelope, operations, messages, limits };
+const SECTION_GENERATORS = { shards, envelope, operations, messages, limits };
 
-export type PartName = keyof typeof PARTS;
+export type WireSectionName = keyof typeof SECTION_GENERATORS;
 
 /** An example on the page: the array as written, and the bytes beneath it. */
 export interface Example {
@@ -35,27 +35,29 @@ export interface Example {
 }
 
 /** What stands between the marks of that name. */
-export function part(page: string, name: string): string {
-  return split(page, name)[1];
+export function generatedSection(page: string, name: string): string {
+  return splitAtMarkers(page, name)[1];
 }
 
 /** The page with the named parts as the code has them; what people wrote there is kept. */
-export function renew(page: string, names: readonly PartName[]): string {
-  let renewed = page;
+export function regenerateSections(page: string, names: readonly WireSectionName[]): string {
+  let updated = page;
   for (const name of names) {
-    const [before, inside, after] = split(renewed, name);
-    renewed = `${before}\n${PARTS[name](inside).trim()}\n${after}`;
+    const [before, content, after] = splitAtMarkers(updated, name);
+    updated = `${before}\n${SECTION_GENERATORS[name](content).trim()}\n${after}`;
   }
-  return renewed;
+  return updated;
 }
 
 /** The example of each message, by name. */
 export function messageExamples(page: string): Map<string, Example> {
-  return new Map(sections(part(page, 'messages')).map(([name, body]) => [name, exampleIn(body)]));
+  return new Map(
+    parseSubsections(generatedSection(page, 'messages')).map(([name, body]) => [name, extractExample(body)]),
+  );
 }
 
 /** The one example in a text. */
-export function exampleIn(body: string): Example {
+export function extractExample(body: string): Example {
   const lines = body.split('\n');
   const array = lines.find((line) => /^\[\d/.test(line)) ?? '';
   const hex = lines.filter((line) => /^[0-9a-f]{2}( [0-9a-f]{2})*$/.test(line)).join(' ');
@@ -63,48 +65,53 @@ export function exampleIn(body: string): Example {
 }
 
 /** The value that the page's notation stands for: JSON with bytes as h'00ff'. */
-export function readNotation(notation: string): unknown {
+export function parseNotation(notation: string): unknown {
   const json = notation.replaceAll(/h'([0-9a-f]*)'/g, '{"$hex":"$1"}');
   return JSON.parse(json, (_key, value) =>
     typeof value === 'object' && value !== null && '$hex' in value ? Buffer.from(String(value.$hex), 'hex') : value,
   );
 }
 
-function split(page: string, name: string): [string, string, string] {
+function splitAtMarkers(page: string, name: string): [string, string, string] {
   const match = new RegExp(`^([^]*<!-- generated: ${name} -->)([^]*?)(<!-- end -->[^]*)$`).exec(page);
   if (!match) throw new Error(`the page has no generated section ${name}`);
   return [match[1] ?? '', match[2] ?? '', match[3] ?? ''];
 }
 
-function shards(inside: string): string {
-  const names = [...inside.matchAll(/^\| `([^`]+)`/gm)].map(([, name = '']) => name);
+function shards(content: string): string {
+  const names = [...content.matchAll(/^\| `([^`]+)`/gm)].map(([, name = '']) => name);
   const rows = names.map((name) => {
     const hash = hashName(name).toString(16).padStart(8, '0');
     return row(code(name), code(hashedPart(name)), code(hash), shardOf(name, 32), shardOf(name, 7));
   });
-  return [table('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
+  return [tableHeader('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
 }
 
-function envelope(inside: string): string {
-  const meanings = cells(inside);
+function envelope(content: string): string {
+  const meanings = parseTableCells(content);
   const rows = Object.entries({ version: { typeName: '1' }, ...ENVELOPE_FIELDS }).map(([name, field]) =>
-    row(code(name), field.typeName, meaningIn(meanings, name)),
+    row(code(name), field.typeName, meaningOf(meanings, name)),
   );
-  const { array } = exampleIn(inside);
-  return [table('Field', 'Type', 'Meaning'), ...rows, '', ...block(array, encode(readNotation(array)))].join('\n');
+  const { array } = extractExample(content);
+  return [
+    tableHeader('Field', 'Type', 'Meaning'),
+    ...rows,
+    '',
+    ...exampleBlock(array, encode(parseNotation(array))),
+  ].join('\n');
 }
 
 function operations(): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
     Object.entries(operations).map(([name, { number, form, argument, result, meaning }]) =>
-      row(code(name), number, form, HOMES[home], code(withBounds(argument)), code(result.typeName), meaning),
+      row(code(name), number, form, GROUP_LABELS[home], code(formatType(argument)), code(result.typeName), meaning),
     ),
   );
-  return [table('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
+  return [tableHeader('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
 }
 
 /** The type of an argument, with the name and range of each number and encoded value. */
-function withBounds({ typeName, shape, bound }: Field<unknown>): string {
+function formatType({ typeName, shape, bound }: Field<unknown>): string {
   if (bound?.kind === 'value') {
     const rule = bound.decoded_max > 0 ? ` (valid MessagePack if at most ${bound.decoded_max})` : '';
     return typeName === bound.name ? typeName : `${bound.name}: ${typeName}${rule}`;
@@ -117,61 +124,61 @@ function withBounds({ typeName, shape, bound }: Field<unknown>): string {
   }
   switch (shape?.kind) {
     case 'orNull':
-      return `${withBounds(shape.field)} or null`;
+      return `${formatType(shape.field)} or null`;
     case 'either':
-      return shape.items.map(withBounds).join(' or ');
+      return shape.items.map(formatType).join(' or ');
     case 'list':
-      return `list of ${withBounds(shape.item)}, up to ${shape.max}`;
+      return `list of ${formatType(shape.item)}, up to ${shape.max}`;
     case 'tuple':
-      return `[${shape.items.map(withBounds).join(', ')}]`;
+      return `[${shape.items.map(formatType).join(', ')}]`;
     default:
       return typeName;
   }
 }
 
-function messages(inside: string): string {
-  const written = new Map(sections(inside));
+function messages(content: string): string {
+  const existing = new Map(parseSubsections(content));
   return Object.entries(MESSAGES)
     .map(([name, { number, sender, fields }]) => {
-      const body = written.get(name) ?? '';
-      const meanings = cells(body);
-      const said = /^[A-Z].*(\n.+)*/m.exec(body)?.[0] ?? 'TODO';
+      const body = existing.get(name) ?? '';
+      const meanings = parseTableCells(body);
+      const description = /^[A-Z].*(\n.+)*/m.exec(body)?.[0] ?? 'TODO';
       const rows = Object.entries<Field<unknown>>(fields).map(([field, { typeName }]) =>
-        row(code(field), typeName, meaningIn(meanings, field)),
+        row(code(field), typeName, meaningOf(meanings, field)),
       );
-      const { array } = exampleIn(body);
-      const head = `### ${code(name)} · ${number} · ${SENDERS[sender]}`;
-      const fieldTable = rows.length === 0 ? [] : [table('Field', 'Type', 'Meaning'), ...rows, ''];
-      return [head, '', said, '', ...fieldTable, ...block(array, frame(array))].join('\n');
+      const { array } = extractExample(body);
+      const heading = `### ${code(name)} · ${number} · ${SENDER_LABELS[sender]}`;
+      const fieldTable = rows.length === 0 ? [] : [tableHeader('Field', 'Type', 'Meaning'), ...rows, ''];
+      return [heading, '', description, '', ...fieldTable, ...exampleBlock(array, encodeFrame(array))].join('\n');
     })
     .join('\n\n');
 }
 
-function limits(inside: string): string {
-  const meanings = cells(inside);
+function limits(content: string): string {
+  const meanings = parseTableCells(content);
   const rows = Object.entries(LIMITS).map(([name, value]) =>
-    row(code(name), value.toLocaleString('en-US'), meaningIn(meanings, name)),
+    row(code(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),
   );
-  const ofServices = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(([name, { value, meaning }]) =>
+  const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(([name, { value, meaning }]) =>
     row(code(name), value.toLocaleString('en-US'), meaning),
   );
-  return [table('Name', 'Value', 'What it limits'), ...rows, ...ofServices].join('\n');
+  return [tableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
 }
 
 /** [name, text] of each section that begins with "### name". */
-function sections(inside: string): [string, string][] {
-  return inside
+function parseSubsections(content: string): [string, string][] {
+  return content
     .split(/^### /m)
     .slice(1)
     .map((section) => {
-      const [head = '', ...rest] = section.split('\n');
-      return [head.split(' ')[0]?.replaceAll('`', '') ?? '', rest.join('\n')];
+      const [heading = '', ...rest] = section.split('\n');
+      return [heading.split(' ')[0]?.replaceAll('`', '') ?? '', rest.join('\n')];
     });
 }
 
 /** The cells of every row of the tables in a text, by the name in the first one. */
-function cells(inside: string): Map<string, string[]> {
-  const rows = inside.split('\n').filter((line) => line.startsWith('| '));
+function parseTableCells(content: string): Map<string, string[]> {
+  const rows = content.split('\n').filter((line) => line.startsWith('| '));
   return new Map(
     rows.map((line) => {
       const [name = '', ...rest] = line
@@ -183,12 +190,12 @@ function cells(inside: string): Map<string, string[]> {
   );
 }
 
-function meaningIn(meanings: Map<string, string[]>, name: string): string {
+function meaningOf(meanings: Map<string, string[]>, name: string): string {
   return meanings.get(name)?.at(-1) || 'TODO';
 }
 
-function table(...heads: string[]): string {
-  return `${row(...heads)}\n${row(...heads.map(() => '---'))}`;
+function tableHeader(...headers: string[]): string {
+  return `${row(...headers)}\n${row(...headers.map(() => '---'))}`;
 }
 
 function row(...values: (string | number)[]): string {
@@ -199,15 +206,15 @@ function code(text: string): string {
   return `\`${text}\``;
 }
 
-function block(array: string, bytes: Buffer): string[] {
+function exampleBlock(array: string, bytes: Buffer): string[] {
   const pairs = bytes.toString('hex').match(/../g) ?? [];
   const lines: string[] = [];
   for (let i = 0; i < pairs.length; i += 32) lines.push(pairs.slice(i, i + 32).join(' '));
   return ['```', array, ...lines, '```'];
 }
 
-function frame(array: string): Buffer {
+function encodeFrame(array: string): Buffer {
   const writer = new FrameWriter();
-  writer.add(encode(readNotation(array)));
+  writer.add(encode(parseNotation(array)));
   return writer.take() ?? Buffer.alloc(0);
 }

@@ -9,45 +9,45 @@ import { parsePs, selectProcessTree } from '../../tui/with-lock/started.js';
 import { GrantedLock, GrantedLocks } from './granted-locks.js';
 
 /** Goes on for much longer than a test takes, but not for ever. */
-const STAY = 'i=0; while [ $i -lt 1500 ]; do sleep 0.01; i=$((i+1)); done';
+const LONG_LOOP = 'i=0; while [ $i -lt 1500 ]; do sleep 0.01; i=$((i+1)); done';
 
 describe('program run by `with-lock`', () => {
-  let folder = '';
+  let directory = '';
   let lock: GrantedLock;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-with-lock-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-with-lock-'));
     lock = new GrantedLock('build', 'x', 118, new GrantedLocks());
   });
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   /** Runs a script of the shell, in which $OUT is a file. */
-  function run(script: string, around: Partial<GuardOptions> = {}) {
+  function run(script: string, overrides: Partial<GuardOptions> = {}) {
     return runGuarded(lock, ['sh', '-c', script], {
-      environment: { ...process.env, OUT: out() },
+      environment: { ...process.env, OUT: outputPath() },
       killAfter_ms: 60_000,
       outlivesTerminal: false,
       onSignal: () => () => {},
-      ...around,
+      ...overrides,
     });
   }
-  const out = () => join(folder, 'out');
-  const said = () => {
+  const outputPath = () => join(directory, 'out');
+  const readOutput = () => {
     try {
-      return readFileSync(out(), 'utf8');
+      return readFileSync(outputPath(), 'utf8');
     } catch {
       return '';
     }
   };
-  async function untilSaid(text: string): Promise<void> {
-    while (!said().includes(text)) await sleep(5);
+  async function waitForOutput(text: string): Promise<void> {
+    while (!readOutput().includes(text)) await sleep(5);
   }
 
   it('receives the fence in its environment, in addition to the existing variables', async () => {
     await run('echo "$CONCORD_FENCE $CONCORD_LOCK $CONCORD_TOKEN $HERE" > "$OUT"', {
-      environment: { ...process.env, OUT: out(), HERE: 'too' },
+      environment: { ...process.env, OUT: outputPath(), HERE: 'too' },
     });
-    expect(said()).to.equal('build:118 build 118 too\n');
+    expect(readOutput()).to.equal('build:118 build 118 too\n');
   });
 
   it('has its exit code returned, or 128 plus the signal number if it is killed', async () => {
@@ -59,68 +59,68 @@ describe('program run by `with-lock`', () => {
 
   it('yields exit code 127 if it is not found and 126 if it is not executable', async () => {
     const options = { environment: process.env, killAfter_ms: 1000, outlivesTerminal: false, onSignal: () => () => {} };
-    expect(await runGuarded(lock, [join(folder, 'none')], options)).to.deep.equal({
+    expect(await runGuarded(lock, [join(directory, 'none')], options)).to.deep.equal({
       code: 127,
-      failure: `program not found: ${join(folder, 'none')}`,
+      failure: `program not found: ${join(directory, 'none')}`,
     });
-    expect((await runGuarded(lock, [folder], options)).code).to.equal(126);
+    expect((await runGuarded(lock, [directory], options)).code).to.equal(126);
   });
 
   it('receives forwarded signals until it exits', async () => {
-    let pass = (_signal: NodeJS.Signals) => {};
+    let forwardSignal = (_signal: NodeJS.Signals) => {};
     let listening = false;
-    const running = run(`trap "echo int > \\"$OUT\\"; exit 5" INT; echo ready > "$OUT"; ${STAY}`, {
+    const running = run(`trap "echo int > \\"$OUT\\"; exit 5" INT; echo ready > "$OUT"; ${LONG_LOOP}`, {
       onSignal: (listener) => {
-        pass = listener;
+        forwardSignal = listener;
         listening = true;
         return () => {
           listening = false;
         };
       },
     });
-    await untilSaid('ready');
-    pass('SIGINT');
+    await waitForOutput('ready');
+    forwardSignal('SIGINT');
     expect(await running).to.deep.equal({ code: 5, failure: null });
-    expect(said()).to.equal('int\n');
+    expect(readOutput()).to.equal('int\n');
     expect(listening).to.equal(false);
   });
 
   it('receives SIGTERM when the lock is lost', async () => {
-    const running = run(`trap "exit 7" TERM; echo ready > "$OUT"; ${STAY}`);
-    await untilSaid('ready');
+    const running = run(`trap "exit 7" TERM; echo ready > "$OUT"; ${LONG_LOOP}`);
+    await waitForOutput('ready');
     lock.lose();
     expect(await running).to.deep.equal({ code: 7, failure: null });
   });
 
   it('receives SIGKILL after the grace period if it ignores SIGTERM', async () => {
-    const running = run(`trap "echo term >> \\"$OUT\\"" TERM; echo ready > "$OUT"; ${STAY}`, {
+    const running = run(`trap "echo term >> \\"$OUT\\"" TERM; echo ready > "$OUT"; ${LONG_LOOP}`, {
       killAfter_ms: 700,
     });
-    await untilSaid('ready');
+    await waitForOutput('ready');
     lock.lose();
     expect(await running).to.deep.equal({ code: 137, failure: null });
-    expect(said()).to.equal('ready\nterm\n');
+    expect(readOutput()).to.equal('ready\nterm\n');
   });
 
   it('is terminated if the lock was lost before it started', async () => {
     lock.lose();
-    expect((await run(STAY)).code).to.equal(143);
+    expect((await run(LONG_LOOP)).code).to.equal(143);
   });
 
   it('is terminated with all its descendants, including background processes, when the lock is lost', async () => {
-    const script = `(${STAY}) & (echo $$ >> "$OUT"; ${STAY} &); echo ready >> "$OUT"; ${STAY}`;
+    const script = `(${LONG_LOOP}) & (echo $$ >> "$OUT"; ${LONG_LOOP} &); echo ready >> "$OUT"; ${LONG_LOOP}`;
     const running = run(script);
-    await untilSaid('ready');
-    const found = () => processesWith(out());
-    expect(found()).to.have.length.above(2);
+    await waitForOutput('ready');
+    const findProcesses = () => processesWith(outputPath());
+    expect(findProcesses()).to.have.length.above(2);
     lock.lose();
     expect((await running).code).to.equal(143);
-    expect(found()).to.deep.equal([]);
+    expect(findProcesses()).to.deep.equal([]);
   });
 
   it('keeps its background processes running after a normal exit', async () => {
     expect(await run('sleep 60 & echo $! > "$OUT"')).to.deep.equal({ code: 0, failure: null });
-    expect(process.kill(Number(said()), 'SIGKILL')).to.equal(true);
+    expect(process.kill(Number(readOutput()), 'SIGKILL')).to.equal(true);
   });
 });
 
@@ -138,7 +138,7 @@ function processesWith(file: string): number[] {
 
 describe("detection of a program's descendant processes", () => {
   const row = (pid: number, parent: number, isMarked = false) => ({ pid, parent, isMarked, start: '7' });
-  const pidsOf = (...given: Parameters<typeof selectProcessTree>) => selectProcessTree(...given).map(({ pid }) => pid);
+  const pidsOf = (...args: Parameters<typeof selectProcessTree>) => selectProcessTree(...args).map(({ pid }) => pid);
 
   it("includes descendants, parents first, and processes with the program's environment marker", () => {
     const listed = [row(1, 0), row(9, 30, true), row(30, 20), row(20, 1), row(21, 1), row(50, 1, true), row(51, 50)];

@@ -2,29 +2,29 @@
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../protocol/client/types.js';
 import { summarizeReply } from '../../tui/session/sentences.js';
-import { contextOf, FakeCluster, reply, result } from './terminal-fakes.js';
+import { createContext, FakeCluster, runForResult, runLine } from './terminal-fakes.js';
 
 const ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;
 
 describe('CLI cache commands', () => {
   it('passes --if-version of `write` and `del` to the library', async () => {
-    const asked: [string, number | undefined][] = [];
+    const calls: [string, number | undefined][] = [];
     const written = { version: 4, state: 'M', durability: 'memory' } as const;
     const cache: Partial<Cache> = {
       entry: async () => ENTRY,
       set: async (key, _value, options: WriteOptions = {}) => {
-        asked.push([key, options.ifVersion]);
+        calls.push([key, options.ifVersion]);
         return written;
       },
       delete: async (key, options: WriteOptions = {}) => {
-        asked.push([key, options.ifVersion]);
+        calls.push([key, options.ifVersion]);
         return written;
       },
     };
-    const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
     for (const line of ['write seat 12 --if-version 3', 'del seat --if-version 0', 'write seat 12'])
-      await result(context, line);
-    expect(asked).to.deep.equal([
+      await runForResult(context, line);
+    expect(calls).to.deep.equal([
       ['seat', 3],
       ['seat', 0],
       ['seat', undefined],
@@ -33,11 +33,11 @@ describe('CLI cache commands', () => {
 
   it('explains that `keys` takes a prefix if a pattern matches nothing', async () => {
     const cache = { async *keys() {} } as unknown as Cache;
-    const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
-    expect((await reply(context, 'keys user:*')).notes).to.deep.equal([
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    expect((await runLine(context, 'keys user:*')).notes).to.deep.equal([
       '`keys` takes a prefix, not a pattern: omit the *',
     ]);
-    expect((await reply(context, 'keys user:')).notes).to.equal(undefined);
+    expect((await runLine(context, 'keys user:')).notes).to.equal(undefined);
   });
 
   it('reports that `del` found no such key, because the key may be mistyped', async () => {
@@ -49,10 +49,10 @@ describe('CLI cache commands', () => {
         return { version: 4, state: 'M', durability: 'memory' };
       },
     };
-    const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
-    const said = async (line: string) => summarizeReply(await reply(context, line));
-    expect(await said('del seta')).to.equal('key seta does not exist: nothing was deleted');
-    expect(await said('del seat')).to.equal('deleted key seat');
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const messageOf = async (line: string) => summarizeReply(await runLine(context, line));
+    expect(await messageOf('del seta')).to.equal('key seta does not exist: nothing was deleted');
+    expect(await messageOf('del seat')).to.equal('deleted key seat');
     expect(deleted).to.deep.equal(['seat']);
   });
 
@@ -63,11 +63,11 @@ describe('CLI cache commands', () => {
         yield* all.filter((key) => key.startsWith(prefix) && key > after);
       },
     };
-    const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
-    const first = await reply(context, 'keys user: --n 2');
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const first = await runLine(context, 'keys user: --n 2');
     expect(first.result).to.deep.equal([{ key: 'user:1' }, { key: 'user:2' }]);
     expect(first.notes).to.deep.equal(['more keys exist: continue with `keys user: --after user:2`']);
-    const rest = await reply(context, 'keys user: --after user:2');
+    const rest = await runLine(context, 'keys user: --after user:2');
     expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30' }], undefined]);
   });
 
@@ -77,13 +77,13 @@ describe('CLI cache commands', () => {
       { id: 6, client: 'cache:n1' },
       { id: 9, client: 'near:shop' },
     ];
-    const of = async (found: readonly unknown[]) => {
-      const context = contextOf(new FakeCluster({ 'line.find': found, sessions, lines: [] }));
-      const { owner, backup, sharers } = (await result(context, 'line seat @n2')) as Record<string, unknown>;
+    const holdersOf = async (found: readonly unknown[]) => {
+      const context = createContext(new FakeCluster({ 'line.find': found, sessions, lines: [] }));
+      const { owner, backup, sharers } = (await runForResult(context, 'line seat @n2')) as Record<string, unknown>;
       return { owner, backup, sharers };
     };
-    expect(await of([152, 2, 3, 6, [], 0, 4, 0])).to.deep.equal({ owner: 'n2', backup: 'n1', sharers: [] });
-    expect(await of([152, 1, 0, 0, [9, 6, 14], 0, 4, 0])).to.deep.equal({
+    expect(await holdersOf([152, 2, 3, 6, [], 0, 4, 0])).to.deep.equal({ owner: 'n2', backup: 'n1', sharers: [] });
+    expect(await holdersOf([152, 1, 0, 0, [9, 6, 14], 0, 4, 0])).to.deep.equal({
       owner: null,
       backup: null,
       sharers: ['n1', 'near:shop', 'session 14'],

@@ -29,11 +29,11 @@ import { renderText } from '../../tui/plain/render.js';
 import type { CommandContext, RawStreams } from '../../tui/session/call.js';
 import { executeLine } from '../../tui/session/execute.js';
 import { ProgressMeter } from '../../tui/words/meter.js';
-import { contextOf, FakeCluster } from './terminal-fakes.js';
+import { createContext, FakeCluster } from './terminal-fakes.js';
 
-const NEVER = new AbortController().signal;
+const NEVER_ABORTED = new AbortController().signal;
 
-const STATE: Omit<FileState, 'path' | 'size'> = {
+const FILE_STATE: Omit<FileState, 'path' | 'size'> = {
   version: 3,
   sha256: 'ab'.repeat(32),
   on: ['n1', 'n2'],
@@ -42,45 +42,45 @@ const STATE: Omit<FileState, 'path' | 'size'> = {
 };
 
 describe('CLI file commands', () => {
-  let folder = '';
-  const at = (name: string) => join(folder, name);
+  let directory = '';
+  const localPath = (name: string) => join(directory, name);
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'files-words-'));
+    directory = mkdtempSync(join(tmpdir(), 'files-words-'));
   });
 
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   /** A terminal on a cluster in which each file has `content`; one that throws breaks off there. */
-  function terminal(content: () => Iterable<string>, streams?: RawStreams, versions: readonly FileVersion[] = []) {
+  function createCli(content: () => Iterable<string>, streams?: RawStreams, versions: readonly FileVersion[] = []) {
     const puts: { path: string; bytes: string; ifVersion: number | undefined; copies: string | undefined }[] = [];
-    const said = new Map<string, Pick<DescribedFile, 'contentType' | 'metadata'>>();
+    const attributes = new Map<string, Pick<DescribedFile, 'contentType' | 'metadata'>>();
     const files: Partial<Files> = {
-      stat: async (path) => ({ path, size: 3, ...STATE, contentType: '', metadata: {}, ...said.get(path) }),
+      stat: async (path) => ({ path, size: 3, ...FILE_STATE, contentType: '', metadata: {}, ...attributes.get(path) }),
       async put(
         path: string,
         source: FileSource,
         { ifVersion, copies, contentType = '', metadata = {} }: PutOptions = {},
       ) {
-        said.set(path, { contentType, metadata });
+        attributes.set(path, { contentType, metadata });
         const bytes = 'file' in source ? readFileSync(source.file) : await buffer(source as Readable);
         puts.push({ path, bytes: bytes.toString(), ifVersion, copies });
-        return { path, size: bytes.length, ...STATE };
+        return { path, size: bytes.length, ...FILE_STATE };
       },
       get(path: string) {
         const size = path === 'large' ? 2e6 : 5;
         return Object.assign(Readable.from(bytesOf(content), { objectMode: false }), {
-          file: Promise.resolve({ path, size, ...STATE, contentType: '', metadata: {} }),
+          file: Promise.resolve({ path, size, ...FILE_STATE, contentType: '', metadata: {} }),
           node: 'n2',
         });
       },
     };
     files.versions = async () => versions;
     const context: CommandContext = {
-      ...contextOf(Object.assign(new FakeCluster(), { files: files as Files })),
+      ...createContext(Object.assign(new FakeCluster(), { files: files as Files })),
       ...(streams && { streams }),
     };
-    return { puts, said, run: (line: string, signal = NEVER) => executeLine(line, context, signal) };
+    return { puts, attributes, run: (line: string, signal = NEVER_ABORTED) => executeLine(line, context, signal) };
   }
 
   function* bytesOf(content: () => Iterable<string>): Generator<Buffer> {
@@ -88,21 +88,21 @@ describe('CLI file commands', () => {
   }
 
   const hello = () => ['hel', 'lo'];
-  function* torn(): Generator<string> {
+  function* failingContent(): Generator<string> {
     yield 'hel';
     throw new Error('connection lost');
   }
 
   it('uploads a local file with `put`, or standard input at most once', async () => {
-    writeFileSync(at('a'), 'from a file');
+    writeFileSync(localPath('a'), 'from a file');
     let input: Readable | null = Readable.from([Buffer.from('from a pipe')]);
     const take = () => {
       const taken = input;
       input = null;
       return taken;
     };
-    const { puts, run } = terminal(hello, { input: take, output: null });
-    expect(await run(`put ${at('a')} docs/a --create --w all`)).to.include({ ok: true });
+    const { puts, run } = createCli(hello, { input: take, output: null });
+    expect(await run(`put ${localPath('a')} docs/a --create --w all`)).to.include({ ok: true });
     expect(await run('put - docs/b --if-version 3')).to.include({ ok: true });
     expect((await run('put - docs/c')).error).to.include({ code: 'USAGE' });
     expect(puts).to.deep.equal([
@@ -114,11 +114,11 @@ describe('CLI file commands', () => {
   });
 
   it('suggests `read` if `get` finds no file and has no destination or version', async () => {
-    const { run } = terminal(() => {
+    const { run } = createCli(() => {
       throw new ConcordError('NO_SUCH_FILE', 'no such file');
     });
     const cwd = process.cwd();
-    process.chdir(folder);
+    process.chdir(directory);
     try {
       const { error } = await run('get city');
       expect(error?.code).to.equal('NO_SUCH_FILE');
@@ -132,45 +132,49 @@ describe('CLI file commands', () => {
 
   it('suggests `write` if the local file of `put` does not exist and has no extension', async () => {
     const put = () => Promise.reject(new ConcordError('LOCAL_FILE', 'unreadable'));
-    const context = contextOf(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
-    const errorOf = async (line: string) => (await executeLine(line, context, NEVER)).error;
+    const context = createContext(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
+    const errorOf = async (line: string) => (await executeLine(line, context, NEVER_ABORTED)).error;
     const error = await errorOf('put city Oslo');
     expect(error?.code).to.equal('LOCAL_FILE');
     expect(error?.message).to.contain('`write city <value>`');
-    for (const line of ['put logo.png img/logo.png', `put ${folder} docs`])
+    for (const line of ['put logo.png img/logo.png', `put ${directory} docs`])
       expect((await errorOf(line))?.message, line).to.equal('unreadable');
   });
 
   it('stores the content type and metadata with `put`, and shows them with `stat`', async () => {
-    writeFileSync(at('a'), 'png');
-    const { said, run } = terminal(hello);
-    await run(`put ${at('a')} img/a --content-type image/png --metadata {owner: "ada"}`);
-    expect(said.get('img/a')).to.deep.equal({ contentType: 'image/png', metadata: { owner: 'ada' } });
+    writeFileSync(localPath('a'), 'png');
+    const { attributes, run } = createCli(hello);
+    await run(`put ${localPath('a')} img/a --content-type image/png --metadata {owner: "ada"}`);
+    expect(attributes.get('img/a')).to.deep.equal({ contentType: 'image/png', metadata: { owner: 'ada' } });
     expect((await run('stat img/a')).result).to.deep.include({ contentType: 'image/png', metadata: { owner: 'ada' } });
   });
 
   it('passes an empty content type and empty metadata of `put` on, which clears them', async () => {
-    writeFileSync(at('a'), 'png');
-    const { said, run } = terminal(hello);
-    await run(`put ${at('a')} img/a --content-type "" --metadata {}`);
-    expect(said.get('img/a')).to.deep.equal({ contentType: '', metadata: {} });
+    writeFileSync(localPath('a'), 'png');
+    const { attributes, run } = createCli(hello);
+    await run(`put ${localPath('a')} img/a --content-type "" --metadata {}`);
+    expect(attributes.get('img/a')).to.deep.equal({ contentType: '', metadata: {} });
   });
 
   it('downloads a whole file with `get`, and replaces an existing file while keeping its mode', async () => {
-    writeFileSync(at('old'), 'old');
-    chmodSync(at('old'), 0o600);
-    symlinkSync('old', at('link'));
-    const { run } = terminal(hello);
-    expect((await run(`get docs/a ${at('new')}`)).result).to.include({ version: 3, from: 'n2', to: at('new') });
-    await run(`get docs/a ${at('link')}`);
-    await run(`get docs/a ${folder}`);
-    expect(readdirSync(folder).sort()).to.deep.equal(['a', 'link', 'new', 'old']);
-    for (const name of ['a', 'link', 'new', 'old']) expect(readFileSync(at(name), 'utf8')).to.equal('hello');
-    expect(statSync(at('old')).mode & 0o777).to.equal(0o600);
+    writeFileSync(localPath('old'), 'old');
+    chmodSync(localPath('old'), 0o600);
+    symlinkSync('old', localPath('link'));
+    const { run } = createCli(hello);
+    expect((await run(`get docs/a ${localPath('new')}`)).result).to.include({
+      version: 3,
+      from: 'n2',
+      to: localPath('new'),
+    });
+    await run(`get docs/a ${localPath('link')}`);
+    await run(`get docs/a ${directory}`);
+    expect(readdirSync(directory).sort()).to.deep.equal(['a', 'link', 'new', 'old']);
+    for (const name of ['a', 'link', 'new', 'old']) expect(readFileSync(localPath(name), 'utf8')).to.equal('hello');
+    expect(statSync(localPath('old')).mode & 0o777).to.equal(0o600);
   });
 
   it('warns if `put` replaces a file with an empty file, and suggests the `revert` command', async () => {
-    writeFileSync(at('empty'), '');
+    writeFileSync(localPath('empty'), '');
     const version = (version: number, size: number, sha256: string | null = 'ab') => ({
       version,
       size,
@@ -178,7 +182,8 @@ describe('CLI file commands', () => {
       age_ms: 0,
     });
     const notes = async (...before: FileVersion[]) =>
-      (await terminal(hello, undefined, [version(3, 0), ...before]).run(`put ${at('empty')} "shop backup"`)).notes;
+      (await createCli(hello, undefined, [version(3, 0), ...before]).run(`put ${localPath('empty')} "shop backup"`))
+        .notes;
     expect(await notes(version(2, 1200))).to.deep.equal([
       'version 2 of "shop backup", 1.2 kB, was replaced by an empty file: `revert "shop backup" 2` restores it',
     ]);
@@ -190,70 +195,73 @@ describe('CLI file commands', () => {
   });
 
   it('follows a dangling symlink as the destination of `get`', async () => {
-    symlinkSync('later', at('link'));
-    const { run } = terminal(hello);
-    expect(await run(`get docs/a ${at('link')}`)).to.include({ ok: true });
-    expect(readdirSync(folder).sort()).to.deep.equal(['later', 'link']);
-    expect(readFileSync(at('later'), 'utf8')).to.equal('hello');
+    symlinkSync('later', localPath('link'));
+    const { run } = createCli(hello);
+    expect(await run(`get docs/a ${localPath('link')}`)).to.include({ ok: true });
+    expect(readdirSync(directory).sort()).to.deep.equal(['later', 'link']);
+    expect(readFileSync(localPath('later'), 'utf8')).to.equal('hello');
   });
 
   it("gives the temporary file of `get` the replaced file's mode before writing any data", async () => {
-    writeFileSync(at('secret'), 'old');
-    chmodSync(at('secret'), 0o640);
-    const rights: number[] = [];
-    const { run } = terminal(function* () {
+    writeFileSync(localPath('secret'), 'old');
+    chmodSync(localPath('secret'), 0o640);
+    const modes: number[] = [];
+    const { run } = createCli(function* () {
       yield 'hel';
-      for (const name of readdirSync(folder)) rights.push(statSync(at(name)).mode & 0o777);
+      for (const name of readdirSync(directory)) modes.push(statSync(localPath(name)).mode & 0o777);
       yield 'lo';
     });
-    expect(await run(`get docs/a ${at('secret')}`)).to.include({ ok: true });
-    expect(rights).to.deep.equal([0o640, 0o640]);
+    expect(await run(`get docs/a ${localPath('secret')}`)).to.include({ ok: true });
+    expect(modes).to.deep.equal([0o640, 0o640]);
   });
 
   it('writes `get` output to a FIFO once it has a reader, and can be cancelled until then', async function () {
     if (process.platform === 'win32') this.skip();
-    execFileSync('mkfifo', [at('pipe')]);
-    const { run } = terminal(hello);
-    const giveUp = new AbortController();
-    const waiting = run(`get docs/a ${at('pipe')}`, giveUp.signal);
-    setTimeout(() => giveUp.abort(), 50);
+    execFileSync('mkfifo', [localPath('pipe')]);
+    const { run } = createCli(hello);
+    const controller = new AbortController();
+    const waiting = run(`get docs/a ${localPath('pipe')}`, controller.signal);
+    setTimeout(() => controller.abort(), 50);
     expect((await waiting).error).to.include({ code: 'CANCELLED', definite: true });
-    const [reply, read] = await Promise.all([run(`get docs/a ${at('pipe')}`), text(createReadStream(at('pipe')))]);
+    const [reply, read] = await Promise.all([
+      run(`get docs/a ${localPath('pipe')}`),
+      text(createReadStream(localPath('pipe'))),
+    ]);
     expect([reply.ok, read]).to.deep.equal([true, 'hello']);
-    expect(readdirSync(folder)).to.deep.equal(['pipe']);
+    expect(readdirSync(directory)).to.deep.equal(['pipe']);
   });
 
   it('leaves no temporary file and keeps the old file if `get` fails midway', async () => {
-    writeFileSync(at('old'), 'old');
-    const { run } = terminal(torn);
+    writeFileSync(localPath('old'), 'old');
+    const { run } = createCli(failingContent);
     for (const name of ['old', 'new']) {
-      const { error } = await run(`get docs/a ${at(name)}`);
+      const { error } = await run(`get docs/a ${localPath(name)}`);
       expect(error).to.include({ code: 'LOCAL_FILE' });
       expect(error?.message).to.include('connection lost');
     }
-    expect(readdirSync(folder)).to.deep.equal(['old']);
-    expect(readFileSync(at('old'), 'utf8')).to.equal('old');
+    expect(readdirSync(directory)).to.deep.equal(['old']);
+    expect(readFileSync(localPath('old'), 'utf8')).to.equal('old');
   });
 
   it('does not let `get` overwrite a file in the working directory without an explicit destination', async () => {
-    const { run } = terminal(hello);
+    const { run } = createCli(hello);
     expect((await run('get docs/package.json')).error?.message).to.include('name the destination');
   });
 
   it('writes raw bytes with `cat` to an output stream, and otherwise returns the text in the reply', async () => {
     const out: Uint8Array[] = [];
     const output = { closed: false, write: async (bytes: Uint8Array) => void out.push(bytes) };
-    const piped = terminal(hello, { input: () => null, output });
+    const piped = createCli(hello, { input: () => null, output });
     const silent = await piped.run('cat docs/a');
     expect(silent.result).to.equal(null);
     expect(renderText(silent, 'cat')).to.equal('');
     expect(Buffer.concat(out).toString()).to.equal('hello');
     expect((await piped.run('cat docs/a --json')).result).to.include({ text: 'hello', from: 'n2' });
-    expect((await terminal(hello).run('cat large')).error).to.include({ code: 'TOO_BIG' });
+    expect((await createCli(hello).run('cat large')).error).to.include({ code: 'TOO_BIG' });
   });
 
   it('escapes terminal control sequences in the output of `cat`', async () => {
-    const reply = await terminal(() => ['a\tb\r\n\u001b[2Jc\n']).run('cat docs/a');
+    const reply = await createCli(() => ['a\tb\r\n\u001b[2Jc\n']).run('cat docs/a');
     expect(renderText(reply, 'cat')).to.equal('a\tb\r\n\\u001b[2Jc');
   });
 

@@ -20,8 +20,8 @@ describe('`user` command', () => {
   });
 
   it('prints a new secret after a colon in plain output', () => {
-    const text = (of: typeof result | { secret: null }) =>
-      renderText(okReply('user resizer secret', { ...result, ...of }), 'user');
+    const text = (overrides: typeof result | { secret: null }) =>
+      renderText(okReply('user resizer secret', { ...result, ...overrides }), 'user');
     expect(text(result)).to.equal(`resizer may write queue=jobs*\nits secret, shown once: ${secret}`);
     expect(text({ secret: null })).to.equal('resizer may write queue=jobs*');
   });

@@ -5,26 +5,26 @@ import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../n
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
-import { answer, Replica } from './replica.js';
-import { feedRows, StrictTables } from './strict-tables.js';
-import { type Ask, type Job, QUEUES, WorkQueueModel } from './work-queue-model.js';
+import { responseOf, TestReplica } from './replica.js';
+import { loadRows, StrictTables } from './strict-tables.js';
+import { type ConsumeRequest, type ModelMessage, QUEUES, WorkQueueModel } from './work-queue-model.js';
 
 const pick = fc.nat(30);
 const session = fc.constantFrom(11, 12, 13);
 const queue = fc.constantFrom('jobs', 'jobs', 'jobs', 'done');
-const some = (...numbers: number[]) => fc.constantFrom(...numbers);
-const ms = some(0, 0, 0, 10, 100, 1000);
+const oneOfNumbers = (...numbers: number[]) => fc.constantFrom(...numbers);
+const ms = oneOfNumbers(0, 0, 0, 10, 100, 1000);
 const step = fc.oneof(
   {
     weight: 6,
     arbitrary: fc.record({
       do: fc.constant('produce' as const),
       queue,
-      count: some(1, 1, 3, 40),
-      priority: some(4, 4, 4, 0, 5, 9),
+      count: oneOfNumbers(1, 1, 3, 40),
+      priority: oneOfNumbers(4, 4, 4, 0, 5, 9),
       delay: ms,
       expire: ms,
-      every: some(0, 0, 0, 0, 0, 500),
+      every: oneOfNumbers(0, 0, 0, 0, 0, 500),
       name: fc.constantFrom('', '', 'a', 'b'),
     }),
   },
@@ -35,9 +35,9 @@ const step = fc.oneof(
       queue,
       session,
       form: fc.constantFrom('work' as const, 'work' as const, 'work' as const, 'takeAll' as const, 'take' as const),
-      most: some(1, 2, 20),
+      most: oneOfNumbers(1, 2, 20),
       wait: ms,
-      visibility: some(50, 500, 30_000),
+      visibility: oneOfNumbers(50, 500, 30_000),
     }),
   },
   {
@@ -54,7 +54,7 @@ const step = fc.oneof(
       ),
       session,
       pick,
-      delay: fc.option(some(0, 100), { freq: 2 }),
+      delay: fc.option(oneOfNumbers(0, 100), { freq: 2 }),
     }),
   },
   {
@@ -66,33 +66,33 @@ const step = fc.oneof(
     arbitrary: fc.record({
       do: fc.constant('limit' as const),
       queue,
-      most: some(0, 2, 1_000_000),
-      failures: some(2, 5),
+      most: oneOfNumbers(0, 2, 1_000_000),
+      failures: oneOfNumbers(2, 5),
     }),
   },
   {
     weight: 5,
-    arbitrary: fc.record({ do: fc.constant('pass' as const), ms: some(1, 50, 400, 2000, 40_000) }),
+    arbitrary: fc.record({ do: fc.constant('pass' as const), ms: oneOfNumbers(1, 50, 400, 2000, 40_000) }),
   },
   { weight: 3, arbitrary: fc.record({ do: fc.constantFrom('confirm' as const, 'cancel' as const), pick }) },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('end' as const), session }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
-  { weight: 1, arbitrary: fc.record({ do: fc.constant('stop' as const), ms: some(300, 100_000) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('stop' as const), ms: oneOfNumbers(300, 100_000) }) },
 );
 type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
 
 /** What workers do that die all the time. */
-const dying: fc.Arbitrary<Step> = fc.oneof(
+const workerDeathStep: fc.Arbitrary<Step> = fc.oneof(
   {
     weight: 3,
     arbitrary: fc.record({
       do: fc.constant('produce' as const),
       queue,
-      count: some(1, 3),
-      priority: some(4, 9),
-      delay: some(0),
-      expire: some(0),
-      every: some(0),
+      count: oneOfNumbers(1, 3),
+      priority: oneOfNumbers(4, 9),
+      delay: oneOfNumbers(0),
+      expire: oneOfNumbers(0),
+      every: oneOfNumbers(0),
       name: fc.constantFrom('', ''),
     }),
   },
@@ -103,9 +103,9 @@ const dying: fc.Arbitrary<Step> = fc.oneof(
       queue,
       session,
       form: fc.constant('work' as const),
-      most: some(1, 2, 20),
-      wait: some(0, 100_000),
-      visibility: some(1000, 100_000),
+      most: oneOfNumbers(1, 2, 20),
+      wait: oneOfNumbers(0, 100_000),
+      visibility: oneOfNumbers(1000, 100_000),
     }),
   },
   {
@@ -114,14 +114,14 @@ const dying: fc.Arbitrary<Step> = fc.oneof(
       do: fc.constantFrom('ack' as const, 'ack' as const, 'nack' as const, 'extend' as const),
       session,
       pick,
-      delay: some(0),
+      delay: oneOfNumbers(0),
     }),
   },
   { weight: 3, arbitrary: fc.record({ do: fc.constant('end' as const), session }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('confirm' as const), pick }) },
   {
     weight: 3,
-    arbitrary: fc.record({ do: fc.constant('pass' as const), ms: some(400, 1000, 1000, 30_000) }),
+    arbitrary: fc.record({ do: fc.constant('pass' as const), ms: oneOfNumbers(400, 1000, 1000, 30_000) }),
   },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
 );
@@ -130,94 +130,94 @@ const dying: fc.Arbitrary<Step> = fc.oneof(
 const EPOCH = 1_700_000_000_000;
 
 /** A shard, another one that was made from its last cut, and the model. */
-class Trio {
+class ModelHarness {
   readonly model = new WorkQueueModel();
   readonly #tables = new StrictTables();
-  readonly #replica = new Replica(createShardMachine('s0', this.#tables));
-  #copy: Replica | undefined;
+  readonly #replica = new TestReplica(createShardMachine('s0', this.#tables));
+  #copy: TestReplica | undefined;
   readonly #lanes = new Map<number, number>();
   /** Receipts that workers were given. */
   #receipts: (readonly [queue: string, id: number, delivery: number])[] = [];
 
   /** The group is told the date for the first time: all members know the rules that came with dates. */
-  begin(): void {
-    this.model.dated = true;
-    this.#apply(encodeTimestampEntry(EPOCH + this.model.date, false));
+  enableTimestamps(): void {
+    this.model.hasTimestamps = true;
+    this.#apply(encodeTimestampEntry(EPOCH + this.model.wallTime, false));
   }
 
-  take(one: Step): void {
+  applyStep(current: Step): void {
     const { model } = this;
-    switch (one.do) {
+    switch (current.do) {
       case 'produce': {
-        const product = [Buffer.from('x'), one.delay, one.priority, one.name, one.expire] as const;
-        const products = new Array(one.count).fill(product) as ArgumentOf<'queue.produce'>[0];
-        const { priority, delay, expire, every, name } = one;
-        this.#run(11, 'queue.produce', [products, every], one.queue, () => {
-          const came = products.map(() => model.produce(one.queue, priority, delay, expire, every, name));
-          model.serve(one.queue);
-          return came;
+        const message = [Buffer.from('x'), current.delay, current.priority, current.name, current.expire] as const;
+        const messages = new Array(current.count).fill(message) as ArgumentOf<'queue.produce'>[0];
+        const { priority, delay, expire, every, name } = current;
+        this.#run(11, 'queue.produce', [messages, every], current.queue, () => {
+          const response = messages.map(() => model.produce(current.queue, priority, delay, expire, every, name));
+          model.serve(current.queue);
+          return response;
         });
         break;
       }
       case 'ask':
-        this.#ask(one);
+        this.#consume(current);
         break;
       case 'redrive':
-        this.#run(11, 'queue.redrive', [one.pick], one.queue, () => {
-          const dead = model.in(one.queue, 'dead');
-          const some = dead.slice(0, one.pick || dead.length);
-          for (const job of some) Object.assign(job, { state: 'ready', failures: 0 });
-          model.serve(one.queue);
-          return [some.length, dead.length - some.length];
+        this.#run(11, 'queue.redrive', [current.pick], current.queue, () => {
+          const dead = model.inStates(current.queue, 'dead');
+          const redriven = dead.slice(0, current.pick || dead.length);
+          for (const job of redriven) Object.assign(job, { state: 'ready', failures: 0 });
+          model.serve(current.queue);
+          return [redriven.length, dead.length - redriven.length];
         });
         break;
       case 'purge': {
-        const state = (['', 'ready', 'delayed', 'dead', 'taken'] as const)[one.pick % 5] ?? '';
-        this.#run(11, 'queue.purge', [state], one.queue, () => {
+        const state = (['', 'ready', 'delayed', 'dead', 'taken'] as const)[current.pick % 5] ?? '';
+        this.#run(11, 'queue.purge', [state], current.queue, () => {
           const states = state === '' ? (['ready', 'delayed', 'dead'] as const) : [state];
-          const jobs = model.in(one.queue, ...states);
+          const jobs = model.inStates(current.queue, ...states);
           for (const job of jobs) model.drop(job);
-          model.serve(one.queue);
+          model.serve(current.queue);
           return [jobs.length, 0];
         });
         break;
       }
       case 'remove':
-        this.#run(11, 'queue.remove', [one.pick], one.queue, () => {
-          const job = model.jobs.find(({ queue: of, id }) => of === one.queue && id === one.pick);
+        this.#run(11, 'queue.remove', [current.pick], current.queue, () => {
+          const job = model.jobs.find(({ queue: jobQueue, id }) => jobQueue === current.queue && id === current.pick);
           if (job === undefined || job.state === 'lent') return 'NOT_FOUND';
           model.drop(job);
-          model.serve(one.queue);
+          model.serve(current.queue);
           return job.state;
         });
         break;
       case 'limit':
-        this.#run(11, 'queue.set', [one.most, one.failures, null, null, null], one.queue, () => {
-          model.limits.set(one.queue, one);
-          model.serve(one.queue);
-          return [one.most, one.failures, 30_000, 300_000, false];
+        this.#run(11, 'queue.set', [current.most, current.failures, null, null, null], current.queue, () => {
+          model.limits.set(current.queue, current);
+          model.serve(current.queue);
+          return [current.most, current.failures, 30_000, 300_000, false];
         });
         break;
       case 'pass':
-        this.#pass(one.ms, 0);
+        this.#advance(current.ms, 0);
         break;
       case 'stop':
         // Before dates nobody knows how long the cluster was stopped.
-        this.#pass(1, model.dated ? one.ms : 0);
+        this.#advance(1, model.hasTimestamps ? current.ms : 0);
         break;
       case 'confirm':
       case 'cancel':
-        this.#settle(one.do, one.pick);
+        this.#confirmOrCancel(current.do, current.pick);
         break;
       case 'end':
-        this.#lanes.delete(one.session);
-        this.#end(one.session);
+        this.#lanes.delete(current.session);
+        this.#endSession(current.session);
         break;
       case 'cut':
         this.#restart();
         break;
       default:
-        this.#tell(one);
+        this.#sendWorkerCommand(current);
     }
     this.check();
   }
@@ -226,8 +226,8 @@ class Trio {
   check(): void {
     const { model } = this;
     for (const name of QUEUES) {
-      const jobs = model.in(name, 'ready', 'delayed', 'taken', 'lent', 'dead');
-      const rows = this.#replica.look('queue.look', ['', 9, 0, 1000], name) as unknown[][];
+      const jobs = model.inStates(name, 'ready', 'delayed', 'taken', 'lent', 'dead');
+      const rows = this.#replica.query('queue.look', ['', 9, 0, 1000], name) as unknown[][];
       expect(
         rows.map(([id, state, , deliveries, failures, left, , priority]) => [
           id,
@@ -243,137 +243,137 @@ class Trio {
           state === 'lent' ? 'taken' : state,
           deliveries,
           failures,
-          state === 'delayed' ? due - model.date : state === 'taken' ? due - model.time : 0,
+          state === 'delayed' ? due - model.wallTime : state === 'taken' ? due - model.time : 0,
           priority,
         ]),
       );
     }
-    const ahead = model.date - model.time;
+    const ahead = model.wallTime - model.time;
     const dues = model.jobs.map(({ state, due }) => (state === 'taken' ? due : due - ahead));
-    const next = Math.min(...dues, ...model.line.map(({ deadline }) => deadline));
+    const next = Math.min(...dues, ...model.waiters.map(({ deadline }) => deadline));
     expect(this.#replica.machine.deadline(), 'an early deadline is harmless').to.be.at.most(next);
   }
 
   /** @throws AssertionError when the other replica has other rows */
-  compare(): void {
+  compareReplicas(): void {
     if (this.#copy !== undefined)
       expect(this.#copy.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
   }
 
-  #pass(ms: number, stopped: number): void {
+  #advance(ms: number, downtime_ms: number): void {
     const { model } = this;
-    model.pass(ms, stopped);
+    model.advance(ms, downtime_ms);
     this.#replica.time = model.time;
-    this.#apply(stopped > 0 ? encodeTimestampEntry(EPOCH + model.date, false) : encodeTickEntry());
+    this.#apply(downtime_ms > 0 ? encodeTimestampEntry(EPOCH + model.wallTime, false) : encodeTickEntry());
   }
 
-  #ask({ queue: name, session: of, form, most, wait, visibility }: Extract<Step, { do: 'ask' }>): void {
+  #consume({ queue: name, session: sessionId, form, most, wait, visibility }: Extract<Step, { do: 'ask' }>): void {
     const { model } = this;
-    const lane = (this.#lanes.get(of) ?? 0) + 1;
+    const lane = (this.#lanes.get(sessionId) ?? 0) + 1;
     const expected = () => {
-      const who = { queue: name, session: of, lane };
-      const wants = { form, most: form === 'take' ? 1 : most, visibility, deadline: model.time + wait };
-      const ask: Ask = { ...who, ...wants, waited: false, given: [] };
-      const given = model.give(ask);
+      const origin = { queue: name, session: sessionId, lane };
+      const request = { form, most: form === 'take' ? 1 : most, visibility, deadline: model.time + wait };
+      const ask: ConsumeRequest = { ...origin, ...request, waited: false, delivered: [] };
+      const given = model.deliver(ask);
       if (given !== undefined) return given;
       if (wait === 0) return form === 'take' ? null : [];
-      model.line.push({ ...ask, waited: true });
+      model.waiters.push({ ...ask, waited: true });
       return 'PENDING';
     };
-    if (form === 'take') this.#run(of, 'queue.take', [wait], name, expected);
-    else this.#run(of, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
+    if (form === 'take') this.#run(sessionId, 'queue.take', [wait], name, expected);
+    else this.#run(sessionId, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
   }
 
   /** A worker says what has become of a message, whether it still has it or not. */
-  #tell({
-    do: what,
-    session: of,
-    pick: which,
+  #sendWorkerCommand({
+    do: action,
+    session: sessionId,
+    pick: pickIndex,
     delay,
   }: Extract<Step, { delay: number | null }> & { session: number; pick: number }): void {
     const { model } = this;
     const receipts = this.#receipts;
-    const [name, id, delivery] = receipts[receipts.length - 1 - (which % Math.max(1, receipts.length))] ?? [
+    const [name, id, delivery] = receipts[receipts.length - 1 - (pickIndex % Math.max(1, receipts.length))] ?? [
       'jobs',
       9999,
       1,
     ];
-    const judged = () => model.judge(name, id, delivery);
-    const told = (done: (job: Job, how: number) => unknown) => () => {
-      const [how, , job] = judged();
-      if (job === undefined) return how === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
-      const came = done(job, how);
+    const checkReceipt = () => model.checkReceipt(name, id, delivery);
+    const withMessage = (done: (job: ModelMessage, status: number) => unknown) => () => {
+      const [status, , job] = checkReceipt();
+      if (job === undefined) return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
+      const response = done(job, status);
       model.serve(name);
-      return came;
+      return response;
     };
-    const nacked = (fails: (job: Job) => void) =>
-      told((job, how) => {
-        if (how === 0) fails(job);
+    const nacked = (fails: (job: ModelMessage) => void) =>
+      withMessage((job, status) => {
+        if (status === 0) fails(job);
         if (!model.jobs.includes(job)) return ['ready', 0];
-        return [job.state, job.state === 'delayed' ? job.due - model.date : 0];
+        return [job.state, job.state === 'delayed' ? job.due - model.wallTime : 0];
       });
-    switch (what) {
+    switch (action) {
       case 'ack':
-        this.#run(of, 'queue.ack', [[[id, delivery]], []], name, () => {
-          const [how, last, job] = judged();
+        this.#run(sessionId, 'queue.ack', [[[id, delivery]], []], name, () => {
+          const [status, last, job] = checkReceipt();
           if (job !== undefined) model.drop(job);
           model.serve(name);
-          return [[how, last]];
+          return [[status, last]];
         });
         break;
       case 'ack and produce':
-        this.#run(of, 'queue.ack', [[[id, delivery]], [['done', Buffer.from('x'), 0, 4]]], name, () => {
-          const [how, last, job] = judged();
-          if (job === undefined) return how === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
+        this.#run(sessionId, 'queue.ack', [[[id, delivery]], [['done', Buffer.from('x'), 0, 4]]], name, () => {
+          const [status, last, job] = checkReceipt();
+          if (job === undefined) return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
           model.drop(job);
           model.serve(name);
           model.produce('done');
           model.serve('done');
-          return [[how, last]];
+          return [[status, last]];
         });
         break;
       case 'nack':
         this.#run(
-          of,
+          sessionId,
           'queue.nack',
           [id, delivery, delay, false],
           name,
           nacked((job) => {
-            model.spoken(job);
+            model.clearSuspicion(job);
             model.fail(job, delay);
           }),
         );
         break;
       case 'release':
         this.#run(
-          of,
+          sessionId,
           'queue.nack',
           [id, delivery, delay, true],
           name,
           nacked((job) => {
-            model.spoken(job);
-            model.handBack(job, delay ?? 0);
+            model.clearSuspicion(job);
+            model.requeueWithoutExpiry(job, delay ?? 0);
           }),
         );
         break;
       case 'extend':
-        this.#run(of, 'queue.extend', [id, delivery, 700], name, () => {
-          const [how, , job] = judged();
-          if (job === undefined || job.state === 'dead') return how === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
-          if (job.state !== 'taken' && model.free(name) <= 0) return 'STALE_RECEIPT';
-          if (job.state !== 'taken') job.holder = of;
-          Object.assign(job, { state: 'taken', due: model.time + 700, open: false, waits: false });
+        this.#run(sessionId, 'queue.extend', [id, delivery, 700], name, () => {
+          const [status, , job] = checkReceipt();
+          if (job === undefined || job.state === 'dead') return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
+          if (job.state !== 'taken' && model.freeSlots(name) <= 0) return 'STALE_RECEIPT';
+          if (job.state !== 'taken') job.holder = sessionId;
+          Object.assign(job, { state: 'taken', due: model.time + 700, isUnconfirmed: false, awaitsIdleWorker: false });
           return 700;
         });
         break;
       case 'reject':
         this.#run(
-          of,
+          sessionId,
           'queue.reject',
           [id, delivery, 'why'],
           name,
-          told((job) => {
-            model.die(job);
+          withMessage((job) => {
+            model.deadLetter(job);
             return 'dead';
           }),
         );
@@ -382,94 +382,107 @@ class Trio {
   }
 
   /** Somebody has received what he waited for; or gives up a command that waits, or whose answer he has not confirmed. */
-  #settle(how: 'confirm' | 'cancel', which: number): void {
+  #confirmOrCancel(action: 'confirm' | 'cancel', pickIndex: number): void {
     const { model } = this;
-    const asks = how === 'confirm' ? model.loans.filter(({ waited }) => waited) : [...model.line, ...model.loans];
-    const one = asks[which % Math.max(1, asks.length)];
-    if (one === undefined) return;
-    const isOne = (ask: Ask) => ask.session === one.session && ask.lane === one.lane;
-    if (how === 'confirm') {
-      this.#run(one.session, 'lane.confirm', [[one.lane]], '', () => {
-        model.confirm(isOne);
+    const asks =
+      action === 'confirm'
+        ? model.unconfirmed.filter(({ waited }) => waited)
+        : [...model.waiters, ...model.unconfirmed];
+    const selected = asks[pickIndex % Math.max(1, asks.length)];
+    if (selected === undefined) return;
+    const isSelected = (ask: ConsumeRequest) => ask.session === selected.session && ask.lane === selected.lane;
+    if (action === 'confirm') {
+      this.#run(selected.session, 'lane.confirm', [[selected.lane]], '', () => {
+        model.confirm(isSelected);
         return null;
       });
       return;
     }
-    model.giveUp(isOne);
-    model.serve(one.queue);
-    model.ease();
+    model.cancel(isSelected);
+    model.serve(selected.queue);
+    model.serveFreedWorkers();
     const replicas = [this.#replica, this.#copy].filter((replica) => replica !== undefined);
-    const confirmed = one.waited ? 0 : one.lane - 1;
-    const voided = replicas.map((replica) => replica.run(one.session, one.lane, 'lane.void', [], { confirmed }));
+    const confirmed = selected.waited ? 0 : selected.lane - 1;
+    const voided = replicas.map((replica) =>
+      replica.run(selected.session, selected.lane, 'lane.void', [], { confirmed }),
+    );
     for (const applied of voided) {
-      expect(answer(applied.outcome)).to.equal('VOID');
-      this.#heard(applied);
+      expect(responseOf(applied.outcome)).to.equal('VOID');
+      this.#checkSettled(applied);
     }
     model.settled = [];
   }
 
-  #end(of: number): void {
+  #endSession(sessionId: number): void {
     const { model } = this;
-    model.giveUp((ask) => ask.session === of, true);
-    const hand = model.hand(of).sort((a, b) => (a.queue < b.queue ? -1 : a.queue > b.queue ? 1 : a.id - b.id));
-    for (const job of hand) model.lose(job, hand.length === 1);
+    model.cancel((ask) => ask.session === sessionId, true);
+    const inFlight = model
+      .inFlightOf(sessionId)
+      .sort((a, b) => (a.queue < b.queue ? -1 : a.queue > b.queue ? 1 : a.id - b.id));
+    for (const job of inFlight) model.onWorkerLost(job, inFlight.length === 1);
     for (const name of ['done', 'jobs']) model.serve(name);
-    model.ease();
-    this.#apply(encodeSweepEntry(1000, [of]));
+    model.serveFreedWorkers();
+    this.#apply(encodeSweepEntry(1000, [sessionId]));
   }
 
   /** Whoever sends the next command has received the answers to those before. */
   #run<N extends OperationName>(
-    of: number,
+    sessionId: number,
     name: N,
     argument: ArgumentOf<N>,
-    about: string,
+    queueName: string,
     expected: () => unknown,
   ): void {
-    const lane = (this.#lanes.get(of) ?? 0) + 1;
-    this.#lanes.set(of, lane);
+    const lane = (this.#lanes.get(sessionId) ?? 0) + 1;
+    this.#lanes.set(sessionId, lane);
     const { model } = this;
-    model.confirm((ask) => ask.session === of && !ask.waited);
-    const wanted = expected();
-    model.ease();
+    model.confirm((ask) => ask.session === sessionId && !ask.waited);
+    const expectedResponse = expected();
+    model.serveFreedWorkers();
     for (const replica of [this.#replica, this.#copy]) {
       if (replica === undefined) continue;
-      const applied = replica.run(of, lane, name, argument, { name: about, confirmed: lane - 1 });
-      const came = answer(applied.outcome);
-      const isGiven = name === 'queue.consume' || name === 'queue.take';
-      if (isGiven && replica === this.#replica) this.#note(about, came);
-      expect(isGiven ? shown(came) : came, `${name} ${JSON.stringify(argument)}`).to.deep.equal(wanted);
-      this.#heard(applied);
+      const applied = replica.run(sessionId, lane, name, argument, { name: queueName, confirmed: lane - 1 });
+      const response = responseOf(applied.outcome);
+      const isDelivery = name === 'queue.consume' || name === 'queue.take';
+      if (isDelivery && replica === this.#replica) this.#recordReceipts(queueName, response);
+      expect(isDelivery ? withoutBodies(response) : response, `${name} ${JSON.stringify(argument)}`).to.deep.equal(
+        expectedResponse,
+      );
+      this.#checkSettled(applied);
     }
     model.settled = [];
   }
 
   #apply(entry: Buffer): void {
-    this.#heard(this.#replica.apply(entry));
+    this.#checkSettled(this.#replica.apply(entry));
     if (this.#copy !== undefined) {
       this.#copy.time = this.#replica.time;
-      this.#heard(this.#copy.apply(entry));
+      this.#checkSettled(this.#copy.apply(entry));
     }
     this.model.settled = [];
   }
 
-  #heard({ settled }: ApplyResult): void {
-    const came = settled.map(({ session: of, lane, outcome }) => [of, lane, shown(answer(outcome))]);
-    expect(came).to.deep.equal(this.model.settled);
+  #checkSettled({ settled }: ApplyResult): void {
+    const response = settled.map(({ session: sessionId, lane, outcome }) => [
+      sessionId,
+      lane,
+      withoutBodies(responseOf(outcome)),
+    ]);
+    expect(response).to.deep.equal(this.model.settled);
   }
 
-  #note(name: string, came: unknown): void {
-    if (!Array.isArray(came) || !Array.isArray(came[0])) return;
-    this.#receipts.push(...came.map(([id, , delivery]) => [name, id, delivery] as const));
+  #recordReceipts(name: string, response: unknown): void {
+    if (!Array.isArray(response) || !Array.isArray(response[0])) return;
+    this.#receipts.push(...response.map(([id, , delivery]) => [name, id, delivery] as const));
   }
 
   #restart(): void {
-    this.compare();
+    this.compareReplicas();
     const cut = this.#tables.beginCheckpoint();
     while (cut.next(1000) !== null);
     cut.onFlushed();
-    const copy = new Replica(createShardMachine('s0', new StrictTables()));
-    feedRows(this.#tables.store, copy.machine);
+    const copy = new TestReplica(createShardMachine('s0', new StrictTables()));
+    loadRows(this.#tables.store, copy.machine);
     copy.machine.onRestored(this.#replica.time);
     copy.time = this.#replica.time;
     copy.index = this.#replica.index;
@@ -478,14 +491,14 @@ class Trio {
 }
 
 /** Messages without their bodies. */
-function shown(came: unknown): unknown {
-  if (!Array.isArray(came)) return came;
-  if (came.length === 2 && Buffer.isBuffer(came[1])) return came[0];
-  return came.map(([id, , delivery, failures]) => [id, delivery, failures]);
+function withoutBodies(response: unknown): unknown {
+  if (!Array.isArray(response)) return response;
+  if (response.length === 2 && Buffer.isBuffer(response[1])) return response[0];
+  return response.map(([id, , delivery, failures]) => [id, delivery, failures]);
 }
 
 /** A session ends after it has given up what it had, and its number comes again: nothing of the former one may count. */
-const ENDED_WITH_NOTHING: Step[] = [
+const SESSION_ID_REUSED: Step[] = [
   { do: 'produce', queue: 'done', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
   { do: 'ask', queue: 'done', session: 13, form: 'work', most: 1, wait: 0, visibility: 50 },
   { do: 'cancel', pick: 0 },
@@ -496,7 +509,7 @@ const ENDED_WITH_NOTHING: Step[] = [
 ];
 
 /** Others are given out in place of the taken messages that are purged: they are not left of those. */
-const PURGED_AND_GIVEN: Step[] = [
+const PURGE_THEN_DELIVER: Step[] = [
   { do: 'limit', queue: 'jobs', most: 2, failures: 2 },
   { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 2, wait: 10, visibility: 50 },
   { do: 'produce', queue: 'jobs', count: 40, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
@@ -509,26 +522,26 @@ describe('work queues compared with a reference model', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
         // By the rules of earlier releases, by those of today, and changing over in the middle.
-        for (const begins of [-1, 0, steps.length >> 1]) {
-          const trio = new Trio();
-          for (const [i, one] of steps.entries()) {
-            if (i === begins) trio.begin();
-            trio.take(one);
+        for (const switchAt of [-1, 0, steps.length >> 1]) {
+          const harness = new ModelHarness();
+          for (const [i, current] of steps.entries()) {
+            if (i === switchAt) harness.enableTimestamps();
+            harness.applyStep(current);
           }
-          trio.compare();
+          harness.compareReplicas();
         }
       }),
-      { numRuns: 20, examples: [[ENDED_WITH_NOTHING], [PURGED_AND_GIVEN]] },
+      { numRuns: 20, examples: [[SESSION_ID_REUSED], [PURGE_THEN_DELIVER]] },
     );
   });
 
   it('match the model when workers die frequently and leave possible poison messages', () => {
     fc.assert(
-      fc.property(fc.array(dying, { maxLength: 120, size: 'max' }), (steps) => {
-        const trio = new Trio();
-        trio.begin();
-        for (const one of steps) trio.take(one);
-        trio.compare();
+      fc.property(fc.array(workerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
+        const harness = new ModelHarness();
+        harness.enableTimestamps();
+        for (const current of steps) harness.applyStep(current);
+        harness.compareReplicas();
       }),
       { numRuns: 20 },
     );

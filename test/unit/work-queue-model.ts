@@ -6,35 +6,35 @@ const MINUTE = 60_000;
 /** A worker has what it has not confirmed for so long at most, ms; and one that comes back unconfirmed so often counts as confirmed. */
 const UNCONFIRMED = { ms: 30_000, most: 20 };
 export const QUEUES = ['jobs', 'done'];
-export type State = 'ready' | 'delayed' | 'taken' | 'lent' | 'dead';
+export type ModelMessageState = 'ready' | 'delayed' | 'taken' | 'lent' | 'dead';
 
-export interface Job {
+export interface ModelMessage {
   readonly queue: string;
   readonly id: number;
   readonly priority: number;
   /** It comes again and again. */
   readonly every: number;
-  state: State;
+  state: ModelMessageState;
   deliveries: number;
   failures: number;
   /** When it changes by itself: counted time while somebody has it, a date otherwise. */
   due: number;
   /** When it goes, a date; of one that comes again, after how long. */
-  end: number;
+  expiry: number;
   holder: number;
   /** Its worker has yet to confirm it. */
-  open: boolean;
+  isUnconfirmed: boolean;
   /** How often it came back so. */
-  unheard: number;
+  unconfirmedReturns: number;
   /** It came back from a worker that died: how long it is to be alone with the next one, 0: it need not; and whether it waits for that. */
-  apart: number;
-  waits: boolean;
+  quarantine_ms: number;
+  awaitsIdleWorker: boolean;
   /** Until then its worker gets nothing else, counted time; 0: it may. */
-  alone: number;
+  isolatedUntil: number;
 }
 
 /** What a command asked for, and what it was given and has not confirmed. */
-export interface Ask {
+export interface ConsumeRequest {
   readonly queue: string;
   readonly session: number;
   readonly lane: number;
@@ -43,270 +43,294 @@ export interface Ask {
   readonly form: 'take' | 'takeAll' | 'work';
   deadline: number;
   waited: boolean;
-  given: (readonly [job: Job, delivery: number])[];
+  delivered: (readonly [job: ModelMessage, delivery: number])[];
 }
 
 /** All queues. */
 export class WorkQueueModel {
-  jobs: Job[] = [];
-  line: Ask[] = [];
-  loans: Ask[] = [];
+  jobs: ModelMessage[] = [];
+  waiters: ConsumeRequest[] = [];
+  unconfirmed: ConsumeRequest[] = [];
   settled: unknown[] = [];
   /** Counted, and as a date, which may be ahead. */
   time = 0;
-  date = 0;
+  wallTime = 0;
   /** The rules hold that came with dates. */
-  dated = false;
+  hasTimestamps = false;
   /** Sessions that need not be careful any more, and those that have less than before. */
   #released = new Set<number>();
-  #eased = new Set<number>();
+  #lightened = new Set<number>();
   /** How many may be taken, and how often a message may fail. */
   readonly limits = new Map(QUEUES.map((queue) => [queue, { most: NEVER, failures: 5 }]));
-  readonly #last = new Map(QUEUES.map((queue) => [queue, 0]));
-  readonly #names = new Map<string, { id: number; until: number; old: boolean }>();
+  readonly #lastIds = new Map(QUEUES.map((queue) => [queue, 0]));
+  readonly #dedupIds = new Map<string, { id: number; until: number; old: boolean }>();
   /** Those that come again and again, by name. */
-  readonly #lasting = new Map<string, Job>();
+  readonly #recurring = new Map<string, ModelMessage>();
 
-  in(queue: string, ...states: State[]): Job[] {
+  inStates(queue: string, ...states: ModelMessageState[]): ModelMessage[] {
     const jobs = this.jobs.filter((job) => job.queue === queue && states.includes(job.state));
     return jobs.sort((a, b) => b.priority - a.priority || a.id - b.id);
   }
 
   produce(queue: string, priority = 4, delay = 0, expire = 0, every = 0, name = ''): [number, boolean] {
     const key = `${queue} ${name}`;
-    const lasting = this.#lasting.get(key);
-    const named = this.#names.get(key);
-    const known = lasting?.id ?? (named !== undefined && named.until > this.time ? named.id : undefined);
-    if (known !== undefined && (!this.dated || every === 0)) return [known, true];
-    if (lasting !== undefined) {
-      const isAlike = lasting.every === every && lasting.priority === priority && lasting.end === (expire || NEVER);
-      if (isAlike) return [lasting.id, true];
-      this.drop(lasting);
+    const existing = this.#recurring.get(key);
+    const named = this.#dedupIds.get(key);
+    const known = existing?.id ?? (named !== undefined && named.until > this.time ? named.id : undefined);
+    if (known !== undefined && (!this.hasTimestamps || every === 0)) return [known, true];
+    if (existing !== undefined) {
+      const isUnchanged =
+        existing.every === every && existing.priority === priority && existing.expiry === (expire || NEVER);
+      if (isUnchanged) return [existing.id, true];
+      this.drop(existing);
     }
-    const id = (this.#last.get(queue) ?? 0) + 1;
-    this.#last.set(queue, id);
-    if (name !== '' && every === 0) this.#names.set(key, { id, until: this.time + 300_000, old: !this.dated });
-    const end = expire === 0 ? NEVER : every > 0 ? expire : this.date + delay + expire;
+    const id = (this.#lastIds.get(queue) ?? 0) + 1;
+    this.#lastIds.set(queue, id);
+    if (name !== '' && every === 0)
+      this.#dedupIds.set(key, { id, until: this.time + 300_000, old: !this.hasTimestamps });
+    const expiry = expire === 0 ? NEVER : every > 0 ? expire : this.wallTime + delay + expire;
     const wait = delay || every;
-    const [state, due]: [State, number] = wait > 0 ? ['delayed', this.date + wait] : ['ready', end];
-    const fresh = { deliveries: 0, failures: 0, holder: 0, open: false, unheard: 0, apart: 0, waits: false, alone: 0 };
-    const job = { queue, id, priority, every, state, due, end, ...fresh };
+    const [state, due]: [ModelMessageState, number] = wait > 0 ? ['delayed', this.wallTime + wait] : ['ready', expiry];
+    const fresh = {
+      deliveries: 0,
+      failures: 0,
+      holder: 0,
+      isUnconfirmed: false,
+      unconfirmedReturns: 0,
+      quarantine_ms: 0,
+      awaitsIdleWorker: false,
+      isolatedUntil: 0,
+    };
+    const job = { queue, id, priority, every, state, due, expiry, ...fresh };
     this.jobs.push(job);
     if (name !== '' && every > 0) {
-      this.#lasting.set(key, job);
+      this.#recurring.set(key, job);
       // Before dates there was one place for a name, whatever it stood for.
-      if (named?.old) this.#names.delete(key);
+      if (named?.old) this.#dedupIds.delete(key);
     }
     return [id, false];
   }
 
   /** How many more may be taken. */
-  free(queue: string): number {
-    return (this.limits.get(queue)?.most ?? 0) - this.in(queue, 'taken').length;
+  freeSlots(queue: string): number {
+    return (this.limits.get(queue)?.most ?? 0) - this.inStates(queue, 'taken').length;
   }
 
   /** What a worker has. */
-  hand(session: number): Job[] {
+  inFlightOf(session: number): ModelMessage[] {
     return this.jobs.filter(({ state, holder }) => state === 'taken' && holder === session);
   }
 
   /** Undefined when there is nothing for it, or not yet. `ahead`: so many in line got nothing yet. */
-  give(ask: Ask, ahead = this.line.filter(({ queue }) => queue === ask.queue).length): unknown {
-    const jobs = this.#chosen(ask, ahead).slice(0, Math.max(0, this.free(ask.queue)));
+  deliver(
+    request: ConsumeRequest,
+    ahead = this.waiters.filter(({ queue }) => queue === request.queue).length,
+  ): unknown {
+    const jobs = this.#selectMessages(request, ahead).slice(0, Math.max(0, this.freeSlots(request.queue)));
     if (jobs.length === 0) return undefined;
-    const held = jobs[0]?.waits === true;
+    const held = jobs[0]?.awaitsIdleWorker === true;
     for (const job of jobs) {
-      if (job.waits) Object.assign(job, { waits: false, alone: this.time + job.apart });
+      if (job.awaitsIdleWorker)
+        Object.assign(job, { awaitsIdleWorker: false, isolatedUntil: this.time + job.quarantine_ms });
       job.deliveries++;
-      job.state = ask.form === 'work' ? 'taken' : 'lent';
-      job.open = this.dated && ask.form === 'work';
+      job.state = request.form === 'work' ? 'taken' : 'lent';
+      job.isUnconfirmed = this.hasTimestamps && request.form === 'work';
       job.due =
-        ask.form === 'work'
-          ? this.time + (job.open ? Math.min(ask.visibility, UNCONFIRMED.ms) : ask.visibility)
+        request.form === 'work'
+          ? this.time + (job.isUnconfirmed ? Math.min(request.visibility, UNCONFIRMED.ms) : request.visibility)
           : NEVER;
-      job.holder = ask.session;
+      job.holder = request.session;
     }
-    ask.given = jobs.map((job) => [job, job.deliveries]);
-    this.loans.push(ask);
-    if (held && !ask.waited) this.serve(ask.queue);
-    return ask.form === 'take' ? jobs[0]?.id : jobs.map(({ id, deliveries, failures }) => [id, deliveries, failures]);
+    request.delivered = jobs.map((job) => [job, job.deliveries]);
+    this.unconfirmed.push(request);
+    if (held && !request.waited) this.serve(request.queue);
+    return request.form === 'take'
+      ? jobs[0]?.id
+      : jobs.map(({ id, deliveries, failures }) => [id, deliveries, failures]);
   }
 
-  #chosen({ queue, session, form, most }: Ask, ahead: number): Job[] {
-    const ready = this.in(queue, 'ready').slice(0, most);
+  #selectMessages({ queue, session, form, most }: ConsumeRequest, ahead: number): ModelMessage[] {
+    const ready = this.inStates(queue, 'ready').slice(0, most);
     if (form !== 'work') return ready;
-    const hand = this.hand(session);
-    if (hand.some(({ alone }) => alone > 0)) return [];
-    const waiting = this.in(queue, 'delayed').filter(({ waits }) => waits);
+    const inFlight = this.inFlightOf(session);
+    if (inFlight.some(({ isolatedUntil }) => isolatedUntil > 0)) return [];
+    const waiting = this.inStates(queue, 'delayed').filter(({ awaitsIdleWorker }) => awaitsIdleWorker);
     const [first, next] = [waiting[0], ready[0]];
     if (first === undefined) return ready;
     if (next !== undefined && (first.priority - next.priority || next.id - first.id) < 0) return ready;
-    if (hand.length === 0) return waiting.slice(0, 1);
+    if (inFlight.length === 0) return waiting.slice(0, 1);
     return ahead < waiting.length ? [] : ready;
   }
 
   serve(queue: string): void {
     for (let ahead = 0; ; ahead++) {
-      const ask = this.line.filter((one) => one.queue === queue)[ahead];
-      if (ask === undefined) return;
-      const given = this.give(ask, ahead);
+      const request = this.waiters.filter((candidate) => candidate.queue === queue)[ahead];
+      if (request === undefined) return;
+      const given = this.deliver(request, ahead);
       if (given === undefined) continue;
-      this.line.splice(this.line.indexOf(ask), 1);
-      this.settled.push([ask.session, ask.lane, given]);
+      this.waiters.splice(this.waiters.indexOf(request), 1);
+      this.settled.push([request.session, request.lane, given]);
       ahead = -1;
     }
   }
 
   /** An entry is over: who has less than before may get more. */
-  ease(): void {
-    const isCareful = this.jobs.some(({ apart, unheard }) => apart + unheard > 0);
-    const sessions = new Set([...this.#released, ...(isCareful ? this.#eased : [])]);
+  serveFreedWorkers(): void {
+    const hasSuspects = this.jobs.some(
+      ({ quarantine_ms, unconfirmedReturns }) => quarantine_ms + unconfirmedReturns > 0,
+    );
+    const sessions = new Set([...this.#released, ...(hasSuspects ? this.#lightened : [])]);
     this.#released.clear();
-    this.#eased.clear();
+    this.#lightened.clear();
     for (const session of sessions)
-      for (const { queue } of this.line.filter((ask) => ask.session === session).sort((a, b) => a.lane - b.lane))
+      for (const { queue } of this.waiters
+        .filter((request) => request.session === session)
+        .sort((a, b) => a.lane - b.lane))
         this.serve(queue);
   }
 
   /** Its worker has it no more. */
-  #leave(job: Job): void {
-    if (job.state === 'taken') this.#eased.add(job.holder);
-    if (job.alone > 0) this.#released.add(job.holder);
-    Object.assign(job, { open: false, alone: 0 });
+  #detachFromWorker(job: ModelMessage): void {
+    if (job.state === 'taken') this.#lightened.add(job.holder);
+    if (job.isolatedUntil > 0) this.#released.add(job.holder);
+    Object.assign(job, { isUnconfirmed: false, isolatedUntil: 0 });
   }
 
-  drop(job: Job): void {
-    this.#leave(job);
-    this.jobs = this.jobs.filter((one) => one !== job);
-    for (const [name, one] of this.#lasting) if (one === job) this.#lasting.delete(name);
+  drop(job: ModelMessage): void {
+    this.#detachFromWorker(job);
+    this.jobs = this.jobs.filter((candidate) => candidate !== job);
+    for (const [name, candidate] of this.#recurring) if (candidate === job) this.#recurring.delete(name);
   }
 
-  back(job: Job, delay = 0): void {
-    this.#leave(job);
-    if (delay > 0) Object.assign(job, { state: 'delayed', due: this.date + delay });
-    else if (job.end <= this.date) this.drop(job);
-    else Object.assign(job, { state: 'ready', due: job.end });
+  requeue(job: ModelMessage, delay = 0): void {
+    this.#detachFromWorker(job);
+    if (delay > 0) Object.assign(job, { state: 'delayed', due: this.wallTime + delay });
+    else if (job.expiry <= this.wallTime) this.drop(job);
+    else Object.assign(job, { state: 'ready', due: job.expiry });
   }
 
-  fail(job: Job, delay: number | null): void {
+  fail(job: ModelMessage, delay: number | null): void {
     job.failures++;
-    if (job.failures >= (this.limits.get(job.queue)?.failures ?? 0)) this.die(job);
-    else this.handBack(job, delay ?? backoffDelay(job.queue, job.id, job.failures));
+    if (job.failures >= (this.limits.get(job.queue)?.failures ?? 0)) this.deadLetter(job);
+    else this.requeueWithoutExpiry(job, delay ?? backoffDelay(job.queue, job.id, job.failures));
   }
 
   /** The session of its worker has ended: a failure of what was alone with it. */
-  lose(job: Job, alone: boolean): void {
-    if (!this.dated) {
+  onWorkerLost(job: ModelMessage, alone: boolean): void {
+    if (!this.hasTimestamps) {
       this.fail(job, 0);
       return;
     }
-    if (job.open && job.unheard < UNCONFIRMED.most) {
-      job.unheard++;
-      this.back(job);
+    if (job.isUnconfirmed && job.unconfirmedReturns < UNCONFIRMED.most) {
+      job.unconfirmedReturns++;
+      this.requeue(job);
       return;
     }
-    job.apart = alone ? job.apart || MINUTE : 4 * job.apart || MINUTE;
+    job.quarantine_ms = alone ? job.quarantine_ms || MINUTE : 4 * job.quarantine_ms || MINUTE;
     const delay = jitterDelay(job.queue, job.id, job.deliveries);
     if (alone) this.fail(job, delay);
-    else this.handBack(job, delay);
+    else this.requeueWithoutExpiry(job, delay);
   }
 
   /** Somebody said what became of it, and is alive. */
-  spoken(job: Job): void {
-    Object.assign(job, { unheard: 0, apart: 0 });
+  clearSuspicion(job: ModelMessage): void {
+    Object.assign(job, { unconfirmedReturns: 0, quarantine_ms: 0 });
   }
 
   /** By a worker that had it: so it was taken in time. */
-  handBack(job: Job, delay: number): void {
-    job.end = NEVER;
-    this.back(job, delay);
+  requeueWithoutExpiry(job: ModelMessage, delay: number): void {
+    job.expiry = NEVER;
+    this.requeue(job, delay);
   }
 
-  die(job: Job): void {
-    this.#leave(job);
-    this.spoken(job);
-    Object.assign(job, { state: 'dead', due: NEVER, end: NEVER, waits: false });
+  deadLetter(job: ModelMessage): void {
+    this.#detachFromWorker(job);
+    this.clearSuspicion(job);
+    Object.assign(job, { state: 'dead', due: NEVER, expiry: NEVER, awaitsIdleWorker: false });
   }
 
   /** [how, last delivery, the job if it is the receipt's] */
-  judge(queue: string, id: number, delivery: number): [number, number, Job?] {
-    const job = this.jobs.find((one) => one.queue === queue && one.id === id);
-    if (job === undefined) return [id <= (this.#last.get(queue) ?? 0) ? 1 : 3, delivery];
+  checkReceipt(queue: string, id: number, delivery: number): [number, number, ModelMessage?] {
+    const job = this.jobs.find((candidate) => candidate.queue === queue && candidate.id === id);
+    if (job === undefined) return [id <= (this.#lastIds.get(queue) ?? 0) ? 1 : 3, delivery];
     if (delivery > job.deliveries) return [3, job.deliveries];
     if (delivery < job.deliveries || job.state === 'lent') return [2, job.deliveries];
     return [job.state === 'taken' ? 0 : 1, delivery, job];
   }
 
   /** Confirmed: what was only lent is gone. */
-  confirm(which: (ask: Ask) => boolean): void {
-    for (const ask of this.loans.filter(which))
-      for (const [job, delivery] of ask.given)
-        if (ask.form !== 'work') this.drop(job);
-        else if (this.jobs.includes(job) && job.open && job.deliveries === delivery) this.#receive(job, ask);
-    this.loans = this.loans.filter((ask) => !which(ask));
+  confirm(matches: (request: ConsumeRequest) => boolean): void {
+    for (const request of this.unconfirmed.filter(matches))
+      for (const [job, delivery] of request.delivered)
+        if (request.form !== 'work') this.drop(job);
+        else if (this.jobs.includes(job) && job.isUnconfirmed && job.deliveries === delivery)
+          this.#confirmDelivery(job, request);
+    this.unconfirmed = this.unconfirmed.filter((request) => !matches(request));
   }
 
   /** It is back already, if it was long on its way; then it is the worker's again unless that may have no more. */
-  #receive(job: Job, { session, visibility }: Ask): void {
-    if (job.state !== 'taken' && this.free(job.queue) <= 0) return;
+  #confirmDelivery(job: ModelMessage, { session, visibility }: ConsumeRequest): void {
+    if (job.state !== 'taken' && this.freeSlots(job.queue) <= 0) return;
     if (job.state !== 'taken') job.holder = session;
-    Object.assign(job, { state: 'taken', open: false, due: this.time + visibility });
+    Object.assign(job, { state: 'taken', isUnconfirmed: false, due: this.time + visibility });
   }
 
   /** Given up, or over with its session: those who only wait are gone, and what was given comes back. */
-  giveUp(which: (ask: Ask) => boolean, isEnd = false): void {
-    this.line = this.line.filter((ask) => !which(ask));
-    const loans = this.loans.filter(which);
-    this.loans = this.loans.filter((ask) => !which(ask));
-    for (const ask of loans)
-      if (!isEnd || ask.form !== 'work')
-        for (const [job, delivery] of ask.given)
-          if (this.jobs.includes(job) && /taken|lent/.test(job.state) && job.deliveries === delivery) this.back(job);
+  cancel(matches: (request: ConsumeRequest) => boolean, isEnd = false): void {
+    this.waiters = this.waiters.filter((request) => !matches(request));
+    const loans = this.unconfirmed.filter(matches);
+    this.unconfirmed = this.unconfirmed.filter((request) => !matches(request));
+    for (const request of loans)
+      if (!isEnd || request.form !== 'work')
+        for (const [job, delivery] of request.delivered)
+          if (this.jobs.includes(job) && /taken|lent/.test(job.state) && job.deliveries === delivery) this.requeue(job);
   }
 
   /** Time passes, and the cluster may have been stopped for a while before. */
-  pass(ms: number, stopped = 0): void {
+  advance(ms: number, downtime_ms = 0): void {
     this.time += ms;
-    this.date += ms + stopped;
-    const over = this.jobs.filter(({ alone }) => alone > 0 && alone <= this.time);
-    for (const job of over.sort((a, b) => a.alone - b.alone || a.holder - b.holder)) {
-      job.alone = 0;
+    this.wallTime += ms + downtime_ms;
+    const quarantineEnded = this.jobs.filter(({ isolatedUntil }) => isolatedUntil > 0 && isolatedUntil <= this.time);
+    for (const job of quarantineEnded.sort((a, b) => a.isolatedUntil - b.isolatedUntil || a.holder - b.holder)) {
+      job.isolatedUntil = 0;
       this.#released.add(job.holder);
     }
     for (;;) {
-      const late = (job: Job) => (job.state === 'taken' ? this.time : this.date) - job.due;
-      const job = [...this.jobs].sort((a, b) => late(b) - late(a) || compare(placeOf(a), placeOf(b)) || a.id - b.id)[0];
-      const ask = [...this.line].sort((a, b) => a.deadline - b.deadline)[0];
-      const [jobIs, askIs] = [job ? late(job) : -NEVER, this.time - (ask?.deadline ?? NEVER)];
-      if (Math.max(jobIs, askIs) < 0) break;
-      if (job !== undefined && jobIs >= askIs) {
-        this.#fire(job);
+      const late = (job: ModelMessage) => (job.state === 'taken' ? this.time : this.wallTime) - job.due;
+      const job = [...this.jobs].sort(
+        (a, b) => late(b) - late(a) || compare(backlogKeyOf(a), backlogKeyOf(b)) || a.id - b.id,
+      )[0];
+      const request = [...this.waiters].sort((a, b) => a.deadline - b.deadline)[0];
+      const [jobOverdue, requestOverdue] = [job ? late(job) : -NEVER, this.time - (request?.deadline ?? NEVER)];
+      if (Math.max(jobOverdue, requestOverdue) < 0) break;
+      if (job !== undefined && jobOverdue >= requestOverdue) {
+        this.#onDue(job);
         this.serve(job.queue);
-      } else if (ask !== undefined) {
-        this.line.splice(this.line.indexOf(ask), 1);
-        this.settled.push([ask.session, ask.lane, ask.form === 'take' ? null : []]);
+      } else if (request !== undefined) {
+        this.waiters.splice(this.waiters.indexOf(request), 1);
+        this.settled.push([request.session, request.lane, request.form === 'take' ? null : []]);
       }
     }
-    this.ease();
+    this.serveFreedWorkers();
   }
 
-  #fire(job: Job): void {
-    if (job.state === 'taken' && job.open) {
-      this.back(job);
+  #onDue(job: ModelMessage): void {
+    if (job.state === 'taken' && job.isUnconfirmed) {
+      this.requeue(job);
       // Its worker may still say that it came.
-      job.open = this.jobs.includes(job);
+      job.isUnconfirmed = this.jobs.includes(job);
     } else if (job.state === 'taken') this.fail(job, 0);
     else if (job.state === 'ready') this.drop(job);
     else if (job.every > 0) {
-      while (job.due <= this.date) job.due += job.every;
-      this.produce(job.queue, job.priority, 0, job.end === NEVER ? 0 : job.end);
+      while (job.due <= this.wallTime) job.due += job.every;
+      this.produce(job.queue, job.priority, 0, job.expiry === NEVER ? 0 : job.expiry);
     } else {
-      job.waits = job.apart > 0 && !job.waits;
-      this.back(job, job.waits ? job.apart : 0);
+      job.awaitsIdleWorker = job.quarantine_ms > 0 && !job.awaitsIdleWorker;
+      this.requeue(job, job.awaitsIdleWorker ? job.quarantine_ms : 0);
     }
   }
 }
 
 const compare = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
 /** What becomes due at the same time does so by the names of backlogs: the normal priority first, then by digit. */
-const placeOf = ({ queue, priority }: Job) => `${queue}${priority === 4 ? '' : `\u0002${priority}`}`;
+const backlogKeyOf = ({ queue, priority }: ModelMessage) => `${queue}${priority === 4 ? '' : `\u0002${priority}`}`;

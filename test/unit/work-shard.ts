@@ -7,17 +7,17 @@ import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limit
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
-import { answer, Replica } from './replica.js';
+import { responseOf, TestReplica } from './replica.js';
 
 /** Sessions: a producer, and workers. */
-export const P = 11;
+export const PRODUCER = 11;
 export const ANN = 12;
 export const BEN = 13;
 
 /** What wall clocks show when the group is told them first. */
 const EPOCH = 1_700_000_000_000;
 
-interface Options {
+interface ProduceOptions {
   readonly delay_ms?: number;
   readonly priority?: number;
   readonly dedup?: string;
@@ -26,13 +26,13 @@ interface Options {
 }
 
 /** `isOld`: a member may be of a release without dates, so the rules of that release hold. */
-export function shard(limits: Partial<QueueLimits> = {}, isOld = false) {
+export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules = false) {
   const tables = new Tables();
   const counts = new ServiceCounts();
-  const all = { queue: { ...QUEUE_LIMITS, ...limits } };
-  const replica = new Replica(createShardMachine('s0', tables, all, undefined, undefined, counts));
+  const serviceLimits = { queue: { ...QUEUE_LIMITS, ...limits } };
+  const replica = new TestReplica(createShardMachine('s0', tables, serviceLimits, undefined, undefined, counts));
   replica.time = 1000;
-  if (!isOld) replica.apply(encodeTimestampEntry(EPOCH, false));
+  if (!useOldRules) replica.apply(encodeTimestampEntry(EPOCH, false));
   const lanes = new Map<number, number>();
   const run = <N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'jobs') => {
     const lane = (lanes.get(session) ?? 0) + 1;
@@ -40,9 +40,9 @@ export function shard(limits: Partial<QueueLimits> = {}, isOld = false) {
     return replica.run(session, lane, operation, argument, { name, confirmed: lane - 1 });
   };
   const ask = <N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'jobs') =>
-    answer(run(session, operation, argument, name).outcome);
-  const given = (session: number, most = 1, visibility_ms = 0) =>
-    values(run(session, 'queue.consume', [most, 0, visibility_ms, false]).outcome);
+    responseOf(run(session, operation, argument, name).outcome);
+  const consumeUnconfirmed = (session: number, count = 1, visibility_ms = 0) =>
+    decodeDeliveries(run(session, 'queue.consume', [count, 0, visibility_ms, false]).outcome);
   const confirm = (session: number, ...lanes: number[]) => ask(session, 'lane.confirm', [lanes]);
   return {
     tables,
@@ -50,22 +50,24 @@ export function shard(limits: Partial<QueueLimits> = {}, isOld = false) {
     counts: counts.queues,
     run,
     ask,
-    produce: (value: unknown, { delay_ms = 0, priority = 4, dedup = '', expire_ms = 0, every_ms = 0 }: Options = {}) =>
-      ask(P, 'queue.produce', [[[encode(value), delay_ms, priority, dedup, expire_ms]], every_ms]),
+    produce: (
+      value: unknown,
+      { delay_ms = 0, priority = 4, dedup = '', expire_ms = 0, every_ms = 0 }: ProduceOptions = {},
+    ) => ask(PRODUCER, 'queue.produce', [[[encode(value), delay_ms, priority, dedup, expire_ms]], every_ms]),
     /** [[id, value, delivery, failures]...], which the next command of the session confirms. */
-    ...{ given, confirm },
+    ...{ consumeUnconfirmed, confirm },
     /** The same, received as by the library. */
-    consume: (session: number, most = 1, visibility_ms = 0) => {
-      const came = given(session, most, visibility_ms);
+    consume: (session: number, count = 1, visibility_ms = 0) => {
+      const deliveries = consumeUnconfirmed(session, count, visibility_ms);
       confirm(session);
-      return came;
+      return deliveries;
     },
     ack: (session: number, id: number, delivery: number) => ask(session, 'queue.ack', [[[id, delivery]], []]),
     nack: (session: number, id: number, delivery: number, delay_ms: number | null = null, release = false) =>
       ask(session, 'queue.nack', [id, delivery, delay_ms, release]),
     /** [ready, delayed, taken, dead] */
     states: (name = 'jobs') => {
-      const [row] = replica.look('queue.list', [name, '', 1]) as unknown[][];
+      const [row] = replica.query('queue.list', [name, '', 1]) as unknown[][];
       return row?.slice(1, 5) ?? [0, 0, 0, 0];
     },
     end: (...sessions: number[]) => replica.apply(encodeSweepEntry(1000, sessions)),
@@ -75,12 +77,12 @@ export function shard(limits: Partial<QueueLimits> = {}, isOld = false) {
   };
 }
 
-export function values(outcome: Outcome | undefined): unknown {
-  const list = answer(outcome);
-  return Array.isArray(list) ? list.map(([id, body, ...more]) => [id, decode(body as Buffer), ...more]) : list;
+export function decodeDeliveries(outcome: Outcome | undefined): unknown {
+  const list = responseOf(outcome);
+  return Array.isArray(list) ? list.map(([id, body, ...rest]) => [id, decode(body as Buffer), ...rest]) : list;
 }
 
 /** What commands that waited have come to: [session, values]. */
-export function served({ settled }: ApplyResult): unknown[] {
-  return settled.map(({ session, outcome }) => [session, values(outcome)]);
+export function servedWaiters({ settled }: ApplyResult): unknown[] {
+  return settled.map(({ session, outcome }) => [session, decodeDeliveries(outcome)]);
 }

@@ -16,13 +16,16 @@ import {
   spreadEvenly,
   type ZoneLookup,
 } from '../../protocol/replication.js';
-import { anyState, founded, loads, moves, NINE, plan } from './placed.js';
+import { anyLayout, bootstrapLayout, NINE_NODES, nodeLoads, plan, replicaMoves } from './placed.js';
 
 const RUNS = { numRuns: Number(process.env['ZONE_RUNS'] ?? 40) };
 
 /** `aab-` puts n1 and n2 in zone a and n3 in zone b; n4 has no zone. */
-function layout(zones: string): { nodes: string[]; zoneOf: ZoneLookup } {
-  return { nodes: NINE.slice(0, zones.length), zoneOf: (id) => zones.charAt(NINE.indexOf(id)).replace('-', '') };
+function parseLayout(zones: string): { nodes: string[]; zoneOf: ZoneLookup } {
+  return {
+    nodes: NINE_NODES.slice(0, zones.length),
+    zoneOf: (id) => zones.charAt(NINE_NODES.indexOf(id)).replace('-', ''),
+  };
 }
 
 const layouts = (maxLength = 9) =>
@@ -37,15 +40,15 @@ function subsets<T>(items: readonly T[], count: number): T[][] {
 describe('shard placement with zones', () => {
   it('spreads every shard as evenly as the zones allow, and keeps the plan stable while it is carried out', () => {
     fc.assert(
-      fc.property(layouts(), factors, anyState(6), fc.nat(6), (zones, replicas, state, done) => {
-        const { nodes, zoneOf } = layout(zones);
+      fc.property(layouts(), factors, anyLayout(6), fc.nat(6), (zones, replicas, state, done) => {
+        const { nodes, zoneOf } = parseLayout(zones);
         const planned = planPlacements(state, nodes, replicas, [], zoneOf);
         for (const shard of planned) {
           expect(domainSizes(shard.replicas, zoneOf)).to.deep.equal(spreadEvenly(domainSizes(nodes, zoneOf), replicas));
           expect(shard.replicas).to.include(shard.leader);
         }
-        const partly = [...planned.slice(0, done), ...state.slice(done)];
-        expect(planPlacements(partly, nodes, replicas, [], zoneOf)).to.deep.equal(planned);
+        const partlyApplied = [...planned.slice(0, done), ...state.slice(done)];
+        expect(planPlacements(partlyApplied, nodes, replicas, [], zoneOf)).to.deep.equal(planned);
       }),
       RUNS,
     );
@@ -53,13 +56,13 @@ describe('shard placement with zones', () => {
 
   it('adds no replica on a node that is down while enough nodes are up, and converges', () => {
     fc.assert(
-      fc.property(layouts(), factors, anyState(6), fc.subarray(NINE), (zones, replicas, state, down) => {
-        const { nodes, zoneOf } = layout(zones);
+      fc.property(layouts(), factors, anyLayout(6), fc.subarray(NINE_NODES), (zones, replicas, state, down) => {
+        const { nodes, zoneOf } = parseLayout(zones);
         const planned = planPlacements(state, nodes, replicas, down, zoneOf);
         if (nodes.filter((id) => !down.includes(id)).length >= replicas)
-          expect(moves(state, planned).filter(({ node }) => down.includes(node))).to.deep.equal([]);
-        const again = planPlacements(planned, nodes, replicas, down, zoneOf);
-        expect(planPlacements(again, nodes, replicas, down, zoneOf)).to.deep.equal(again);
+          expect(replicaMoves(state, planned).filter(({ node }) => down.includes(node))).to.deep.equal([]);
+        const replanned = planPlacements(planned, nodes, replicas, down, zoneOf);
+        expect(planPlacements(replanned, nodes, replicas, down, zoneOf)).to.deep.equal(replanned);
       }),
       RUNS,
     );
@@ -71,19 +74,19 @@ describe('shard placement with zones', () => {
       maxLength: 3,
     });
     fc.assert(
-      fc.property(layouts(6), fc.integer({ min: 1, max: 4 }), costs, (zones, wanted, table) => {
-        const { nodes, zoneOf } = layout(zones);
-        const replicas = Math.min(wanted, nodes.length);
-        const costOf = (shard: number, node: string) => table[shard]?.[NINE.indexOf(node)] ?? 0;
-        const total = (way: readonly (readonly string[])[]) =>
-          way.reduce((sum, chosen, i) => {
-            const load = (node: string) => way.slice(0, i).filter((other) => other.includes(node)).length;
-            return chosen.reduce((part, node) => part + costOf(i, node) + 3 * load(node), sum);
+      fc.property(layouts(6), fc.integer({ min: 1, max: 4 }), costs, (zones, factor, table) => {
+        const { nodes, zoneOf } = parseLayout(zones);
+        const replicas = Math.min(factor, nodes.length);
+        const costOf = (shard: number, node: string) => table[shard]?.[NINE_NODES.indexOf(node)] ?? 0;
+        const total = (assignment: readonly (readonly string[])[]) =>
+          assignment.reduce((sum, chosen, i) => {
+            const load = (node: string) => assignment.slice(0, i).filter((other) => other.includes(node)).length;
+            return chosen.reduce((subtotal, node) => subtotal + costOf(i, node) + 3 * load(node), sum);
           }, 0);
         const even = spreadEvenly(domainSizes(nodes, zoneOf), replicas).join();
         const allowed = subsets(nodes, replicas).filter((chosen) => domainSizes(chosen, zoneOf).join() === even);
-        const ways = table.reduce<string[][][]>(
-          (all) => all.flatMap((way) => allowed.map((one) => [...way, one])),
+        const assignments = table.reduce<string[][][]>(
+          (all) => all.flatMap((assignment) => allowed.map((choice) => [...assignment, choice])),
           [[]],
         );
         const found = assignReplicas(
@@ -95,28 +98,28 @@ describe('shard placement with zones', () => {
           table.map(() => zoneLimitOf(nodes, zoneOf, replicas)),
         );
         for (const chosen of found) expect(domainSizes(chosen, zoneOf).join()).to.equal(even);
-        expect(total(found)).to.equal(Math.min(...ways.map(total)));
+        expect(total(found)).to.equal(Math.min(...assignments.map(total)));
       }),
       RUNS,
     );
   });
 
   it('moves nothing if all nodes share a zone, or if no two nodes do', () => {
-    const before = plan(founded(32, NINE.slice(0, 5)), NINE.slice(0, 5));
-    for (const { nodes, zoneOf } of ['aaaaa', 'abcde', 'ab---'].map(layout))
+    const before = plan(bootstrapLayout(32, NINE_NODES.slice(0, 5)), NINE_NODES.slice(0, 5));
+    for (const { nodes, zoneOf } of ['aaaaa', 'abcde', 'ab---'].map(parseLayout))
       expect(planPlacements(before, nodes, 3, [], zoneOf)).to.deep.equal(before);
   });
 
   it('balances replicas within each zone, and leaders across all nodes', () => {
-    const { nodes, zoneOf } = layout('aaaabbc');
-    const { held, led } = loads(planPlacements(founded(32, nodes), nodes, 3, [], zoneOf), nodes);
+    const { nodes, zoneOf } = parseLayout('aaaabbc');
+    const { held, led } = nodeLoads(planPlacements(bootstrapLayout(32, nodes), nodes, 3, [], zoneOf), nodes);
     expect(held).to.deep.equal([8, 8, 8, 8, 16, 16, 32]);
     expect(Math.max(...led) - Math.min(...led)).to.equal(1);
   });
 
   it('gives the zone as the reason if the hash ring skipped a node because of it', () => {
-    const { nodes, zoneOf } = layout('aaabc');
-    const planned = planPlacements(founded(8, nodes), nodes, 3, [], zoneOf);
+    const { nodes, zoneOf } = parseLayout('aaabc');
+    const planned = planPlacements(bootstrapLayout(8, nodes), nodes, 3, [], zoneOf);
     const verdicts = (zoning: ZoneLookup) =>
       [...'abcdefgh'].flatMap((name) =>
         explainPlacement(name, planned, nodes, zoning).replicas.map(({ verdict }) => verdict),
@@ -126,14 +129,14 @@ describe('shard placement with zones', () => {
   });
 
   it('keeps the replicas in a zone that is temporarily down', () => {
-    const { nodes, zoneOf } = layout('aabbcc');
-    const before = planPlacements(founded(32, nodes), nodes, 3, [], zoneOf);
-    expect(moves(before, planPlacements(before, nodes, 3, ['n5', 'n6'], zoneOf))).to.deep.equal([]);
+    const { nodes, zoneOf } = parseLayout('aabbcc');
+    const before = planPlacements(bootstrapLayout(32, nodes), nodes, 3, [], zoneOf);
+    expect(replicaMoves(before, planPlacements(before, nodes, 3, ['n5', 'n6'], zoneOf))).to.deep.equal([]);
   });
 
   it('drops replicas on nodes that are down first when the replication factor is lowered', () => {
-    for (const { nodes, zoneOf } of ['-----', 'aaabc'].map(layout))
-      for (const { replicas } of planPlacements(founded(32, nodes), nodes, 3, ['n4', 'n5'], zoneOf))
+    for (const { nodes, zoneOf } of ['-----', 'aaabc'].map(parseLayout))
+      for (const { replicas } of planPlacements(bootstrapLayout(32, nodes), nodes, 3, ['n4', 'n5'], zoneOf))
         expect(replicas).to.deep.equal(['n1', 'n2', 'n3']);
   });
 });
@@ -144,9 +147,9 @@ describe('coordination group voters with zones and a replication factor', () => 
 
   it('survive as many node and zone failures as the shards, and stay stable once chosen', () => {
     fc.assert(
-      fc.property(layouts(), factors, fc.subarray(NINE), (zones, replicas, present) => {
-        const { nodes, zoneOf } = layout(zones);
-        const voters = chooseVoters(candidates(nodes), present, replicas, zoneOf);
+      fc.property(layouts(), factors, fc.subarray(NINE_NODES), (zones, replicas, currentVoters) => {
+        const { nodes, zoneOf } = parseLayout(zones);
+        const voters = chooseVoters(candidates(nodes), currentVoters, replicas, zoneOf);
         for (const zoning of [zoneOf, NO_ZONES])
           expect(domainFailureTolerance(domainSizes(voters, zoning))).to.be.at.least(
             domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas)),
@@ -158,14 +161,14 @@ describe('coordination group voters with zones and a replication factor', () => 
   });
 
   it('are three instead of five if five would put a majority into one zone', () => {
-    const { nodes, zoneOf } = layout('aaabc');
+    const { nodes, zoneOf } = parseLayout('aaabc');
     expect(chooseVoters(candidates(nodes), nodes, 3, zoneOf)).to.deep.equal(['n1', 'n4', 'n5']);
   });
 
   it('never shrink to a set whose majority is down, and never gain a voter that is down', () => {
-    const { nodes, zoneOf } = layout('aaabc');
-    for (const present of [nodes, ['n1', 'n2', 'n3']])
-      expect(chooseVoters(candidates(nodes, ['n4', 'n5']), present, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);
+    const { nodes, zoneOf } = parseLayout('aaabc');
+    for (const currentVoters of [nodes, ['n1', 'n2', 'n3']])
+      expect(chooseVoters(candidates(nodes, ['n4', 'n5']), currentVoters, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);
   });
 });
 
@@ -173,8 +176,8 @@ describe('file write quorum', () => {
   it('is a majority of the members if there are no zones', () => {
     for (let members = 1; members <= 9; members++)
       for (let replicas = 1; replicas <= 9; replicas++) {
-        const quorum = fileQuorumOf(NINE.slice(0, members), NO_ZONES, replicas);
-        const isMet = (count: number) => isFileQuorum(NINE.slice(0, count), NO_ZONES, quorum);
+        const quorum = fileQuorumOf(NINE_NODES.slice(0, members), NO_ZONES, replicas);
+        const isMet = (count: number) => isFileQuorum(NINE_NODES.slice(0, count), NO_ZONES, quorum);
         expect([isMet(fileMajority(members) - 1), isMet(fileMajority(members))]).to.deep.equal([false, true]);
       }
   });
@@ -182,7 +185,7 @@ describe('file write quorum', () => {
   it('stays reachable and keeps a copy after every failure that the shards survive', () => {
     fc.assert(
       fc.property(layouts(), factors, (zones, replicas) => {
-        const { nodes, zoneOf } = layout(zones);
+        const { nodes, zoneOf } = parseLayout(zones);
         const quorum = fileQuorumOf(nodes, zoneOf, replicas);
         for (const zoning of [zoneOf, NO_ZONES]) {
           const survived = domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas));

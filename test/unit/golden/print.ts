@@ -12,7 +12,7 @@ import {
 } from '../../../node/raft/types.js';
 
 /** A replica as far as a trace tells of it. */
-export interface Portrait {
+export interface TracedState {
   readonly role: Role;
   readonly term: number;
   readonly vote: NodeId;
@@ -23,13 +23,13 @@ export interface Portrait {
   readonly log: readonly string[];
 }
 
-export function portraitOf(group: RaftGroup): Portrait {
+export function captureState(group: RaftGroup): TracedState {
   const { role, term, leader, commit, first } = group.view();
-  return { role, term, vote: group.vote, leader, commit, first, log: entriesOf(group) };
+  return { role, term, vote: group.vote, leader, commit, first, log: formatLogEntries(group) };
 }
 
 /** What has changed between two portraits, a line each. */
-export function changes(before: Portrait, after: Portrait): string[] {
+export function describeChanges(before: TracedState, after: TracedState): string[] {
   const lines: string[] = [];
   const facts: string[] = [];
   if (after.role !== before.role) facts.push(`becomes ${after.role}`);
@@ -38,22 +38,22 @@ export function changes(before: Portrait, after: Portrait): string[] {
   if (after.leader !== before.leader) facts.push(after.leader === '' ? 'knows no leader' : `leader ${after.leader}`);
   if (facts.length > 0) lines.push(facts.join(', '));
   if (after.first !== before.first) lines.push(`has purged everything up to ${after.first - 1}`);
-  const left = before.log.slice(after.first - before.first);
-  let same = 0;
-  while (same < left.length && left[same] === after.log[same]) same++;
-  if (same < left.length) lines.push(`cuts ${left.slice(same).join(', ')}`);
-  if (same < after.log.length) lines.push(`appends ${after.log.slice(same).join(', ')}`);
-  const known = Math.max(before.commit + 1, after.first);
-  if (known > before.commit + 1) lines.push(`has the state as of ${known - 1}`);
-  if (known <= after.commit)
+  const retained = before.log.slice(after.first - before.first);
+  let commonLength = 0;
+  while (commonLength < retained.length && retained[commonLength] === after.log[commonLength]) commonLength++;
+  if (commonLength < retained.length) lines.push(`cuts ${retained.slice(commonLength).join(', ')}`);
+  if (commonLength < after.log.length) lines.push(`appends ${after.log.slice(commonLength).join(', ')}`);
+  const firstNewCommit = Math.max(before.commit + 1, after.first);
+  if (firstNewCommit > before.commit + 1) lines.push(`has the state as of ${firstNewCommit - 1}`);
+  if (firstNewCommit <= after.commit)
     lines.push(
-      `commits and applies ${after.log.slice(known - after.first, after.commit - after.first + 1).join(', ')}`,
+      `commits and applies ${after.log.slice(firstNewCommit - after.first, after.commit - after.first + 1).join(', ')}`,
     );
   return lines;
 }
 
 /** A message with all of its fields but the group and cluster time. */
-export function messageText(message: PeerMessage): string {
+export function formatMessage(message: PeerMessage): string {
   switch (message.kind) {
     case 'vote_request': {
       const flags = `${message.pre ? ' pre' : ''}${message.transfer ? ' transfer' : ''}`;
@@ -62,21 +62,21 @@ export function messageText(message: PeerMessage): string {
     case 'vote_reply':
       return `vote_reply t${message.term}${message.pre ? ' pre' : ''} ${message.granted ? 'granted' : 'refused'}`;
     case 'append': {
-      const entries = message.runs.map((bytes) => runText(decodeEntryBatch(bytes))).join(', ');
-      const head = `append t${message.term} after ${message.previousIndex}/${message.previousTerm}, commit ${message.commit}`;
-      return `${head}: ${entries || 'nothing'}`;
+      const entries = message.runs.map((bytes) => formatEntryBatch(decodeEntryBatch(bytes))).join(', ');
+      const header = `append t${message.term} after ${message.previousIndex}/${message.previousTerm}, commit ${message.commit}`;
+      return `${header}: ${entries || 'nothing'}`;
     }
     case 'append_reply': {
       const { term, match, hintIndex, hintTerm } = message;
-      const said = message.rejected ? `rejects ${match}, hint ${hintIndex}/${hintTerm}` : `match ${match}`;
-      return `append_reply t${term} ${said}${message.repairing ? ', under repair' : ''}`;
+      const result = message.rejected ? `rejects ${match}, hint ${hintIndex}/${hintTerm}` : `match ${match}`;
+      return `append_reply t${term} ${result}${message.repairing ? ', under repair' : ''}`;
     }
     case 'timeout_now':
       return `timeout_now t${message.term}`;
     case 'read_index':
-      return `read_index t${message.term} ${contextText(message.context)}`;
+      return `read_index t${message.term} ${formatReadContext(message.context)}`;
     case 'read_index_reply':
-      return `read_index_reply t${message.term} ${readText(message)}`;
+      return `read_index_reply t${message.term} ${formatReadResult(message)}`;
     case 'heartbeat': {
       const rows = message.groups.map(([, term, commit]) => `t${term}, commit ${commit}`);
       return `heartbeat ${message.round}: ${rows.join('; ')}`;
@@ -88,41 +88,43 @@ export function messageText(message: PeerMessage): string {
   }
 }
 
-export function readText({ context, index, refused }: ReadIndexResult): string {
-  return `${contextText(context)} ${refused ? 'refused' : `at ${index}`}`;
+export function formatReadResult({ context, index, refused }: ReadIndexResult): string {
+  return `${formatReadContext(context)} ${refused ? 'refused' : `at ${index}`}`;
 }
 
 // A repair counts its questions from the other end.
-function contextText(context: number): string {
+function formatReadContext(context: number): string {
   return context > Number.MAX_SAFE_INTEGER / 2 ? 'for its repair' : `read ${context}`;
 }
 
-export function saveText({ hardState, start, batches }: LogWrite): string {
-  const parts = batches.map((run) => runText(run));
+export function formatWrite({ hardState, start, batches }: LogWrite): string {
+  const parts = batches.map((run) => formatEntryBatch(run));
   if (start !== null) parts.unshift(`log begins behind ${start.index}/${start.term}`);
   if (hardState !== null) parts.unshift(`t${hardState.term} vote ${hardState.vote || 'none'}`);
   return parts.join(', ');
 }
 
 /** A run, from an entry on, as index/term and what its entries say: "4/2 x, 5/2 y". */
-export function runText(run: EntryBatch, from = run.first): string {
+export function formatEntryBatch(run: EntryBatch, from = run.first): string {
   const bytes = run.bytes ?? (run.location as Buffer);
   const entries: string[] = [];
   forEachEntry(bytes, from, lastIndexOf(run), (index, entry) => {
-    entries.push(`${index}/${run.term} ${proposalText({ kind: entry[0] ?? NOOP_ENTRY, payload: entry.subarray(1) })}`);
+    entries.push(
+      `${index}/${run.term} ${formatProposal({ kind: entry[0] ?? NOOP_ENTRY, payload: entry.subarray(1) })}`,
+    );
   });
   return entries.join(', ');
 }
 
 /** All entries of a replica's log. */
-export function entriesOf({ log }: RaftGroup): string[] {
+export function formatLogEntries({ log }: RaftGroup): string[] {
   const entries: string[] = [];
   for (let run = log.batchAt(log.first); run !== undefined; run = log.batchAt(lastIndexOf(run) + 1))
-    entries.push(...runText(run, Math.max(run.first, log.first)).split(', '));
+    entries.push(...formatEntryBatch(run, Math.max(run.first, log.first)).split(', '));
   return entries;
 }
 
-export function proposalText({ kind, payload }: Proposal): string {
+export function formatProposal({ kind, payload }: Proposal): string {
   if (kind === NOOP_ENTRY) return 'no-op';
   if (kind !== CONFIGURATION_ENTRY) return payload.toString();
   const configuration: Record<string, readonly NodeId[]> = JSON.parse(payload.toString());

@@ -6,9 +6,9 @@ import {
   type PeerMessage,
   type RaftSettings,
 } from '../../../node/raft/types.js';
-import { DAMAGES } from '../raft-disk.js';
-import { word } from '../raft-harness.js';
-import { type Fate, type Flight, World } from './world.js';
+import { DATA_LOSS_KINDS } from '../raft-disk.js';
+import { textEntry } from '../raft-harness.js';
+import { type DeliveryAction, type InFlightMessage, ScriptedCluster } from './world.js';
 
 const KINDS: Readonly<Record<PeerMessage['kind'], true>> = {
   vote_request: true,
@@ -23,66 +23,71 @@ const KINDS: Readonly<Record<PeerMessage['kind'], true>> = {
 };
 
 /** Commands: with the names behind each, what it does to the world. What it returns is its output instead of what happened. */
-const COMMANDS: Readonly<Record<string, (world: World, words: string[]) => string[] | undefined>> = {
-  campaign: (world, words) => each(world, words, (id) => world.campaign(id)),
-  elect: (world, words) => {
-    each(world, words, (id) => world.campaign(id));
-    return COMMANDS['settle']?.(world, ['quietly']);
+const COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: string[]) => string[] | undefined>> = {
+  campaign: (cluster, args) => forEachNode(cluster, args, (id) => cluster.campaign(id)),
+  elect: (cluster, args) => {
+    forEachNode(cluster, args, (id) => cluster.campaign(id));
+    return COMMANDS['settle']?.(cluster, ['quietly']);
   },
-  pass: (world, [time = '', ...words]) => each(world, words, (id) => world.pass(id, milliseconds(time))),
-  pause: (world, words) => each(world, words, (id) => world.pause(id)),
-  resume: (world, words) => each(world, words, (id) => world.resume(id)),
-  deliver: (world, words) => deliver(world, words),
-  settle: (world, words) => {
-    const quietly = words.at(-1) === 'quietly';
-    world.settle(pickerOf(quietly ? words.slice(0, -1) : words));
+  pass: (cluster, [time = '', ...args]) =>
+    forEachNode(cluster, args, (id) => cluster.advanceClock(id, parseDuration(time))),
+  pause: (cluster, args) => forEachNode(cluster, args, (id) => cluster.pause(id)),
+  resume: (cluster, args) => forEachNode(cluster, args, (id) => cluster.resume(id)),
+  deliver: (cluster, args) => deliver(cluster, args),
+  settle: (cluster, args) => {
+    const quietly = args.at(-1) === 'quietly';
+    cluster.settle(parseFilter(quietly ? args.slice(0, -1) : args));
     if (!quietly) return undefined;
-    world.take();
-    return world.state();
+    cluster.takeTrace();
+    return cluster.state();
   },
-  cut: (world, [id = '', ...peers]) =>
-    each(world, peers.length > 0 ? peers : world.ids.filter((one) => one !== id), (peer) => world.cut(id, peer)),
-  mend: (world) => {
-    world.mend();
+  cut: (cluster, [id = '', ...peers]) =>
+    forEachNode(cluster, peers.length > 0 ? peers : cluster.ids.filter((arg) => arg !== id), (peer) =>
+      cluster.partition(id, peer),
+    ),
+  mend: (cluster) => {
+    cluster.heal();
     return undefined;
   },
-  save: (world, words) => each(world, words, (id) => world.save(id)),
-  stall: (world, words) => each(world, words, (id) => world.stall(id, true)),
-  unstall: (world, words) => each(world, words, (id) => world.stall(id, false)),
-  crash: (world, [id = '', written]) => each(world, [id], () => world.crash(id, written === 'written')),
-  start: (world, words) => each(world, words, (id) => world.start(id)),
-  propose: (world, [id = '', ...words]) => each(world, [id], () => world.propose(id, words.map(word))),
-  aim: (world, [id = '', ...words]) => each(world, [id], () => world.aim(id, membersIn(words).configuration)),
-  read: (world, words) => each(world, words, (id) => world.read(id)),
-  transfer: (world, [id = '', to = '']) => each(world, [id], () => world.transfer(id, to)),
-  checkpoint: (world, [id = '', tail = '0']) => each(world, [id], () => world.checkpoint(id, Number(tail))),
-  snapshot: (world, [from = '', to = '']) => each(world, [from], () => world.snapshot(from, to)),
-  lose: (world, [id = '', what = '', from = '1']) => {
-    const damage = DAMAGES.find((one) => one === what);
-    if (damage === undefined) throw new Error(`the kind of disk loss must be one of ${DAMAGES.join(', ')}`);
-    return each(world, [id], () => world.lose(id, damage, Number(from)));
+  save: (cluster, args) => forEachNode(cluster, args, (id) => cluster.completeWrite(id)),
+  stall: (cluster, args) => forEachNode(cluster, args, (id) => cluster.stall(id, true)),
+  unstall: (cluster, args) => forEachNode(cluster, args, (id) => cluster.stall(id, false)),
+  crash: (cluster, [id = '', written]) => forEachNode(cluster, [id], () => cluster.crash(id, written === 'written')),
+  start: (cluster, args) => forEachNode(cluster, args, (id) => cluster.start(id)),
+  propose: (cluster, [id = '', ...args]) => forEachNode(cluster, [id], () => cluster.propose(id, args.map(textEntry))),
+  aim: (cluster, [id = '', ...args]) =>
+    forEachNode(cluster, [id], () => cluster.setTarget(id, parseMembers(args).configuration)),
+  read: (cluster, args) => forEachNode(cluster, args, (id) => cluster.read(id)),
+  transfer: (cluster, [id = '', to = '']) => forEachNode(cluster, [id], () => cluster.transfer(id, to)),
+  checkpoint: (cluster, [id = '', tail = '0']) =>
+    forEachNode(cluster, [id], () => cluster.checkpoint(id, Number(tail))),
+  snapshot: (cluster, [from = '', to = '']) => forEachNode(cluster, [from], () => cluster.snapshot(from, to)),
+  lose: (cluster, [id = '', lossKind = '', from = '1']) => {
+    const damage = DATA_LOSS_KINDS.find((arg) => arg === lossKind);
+    if (damage === undefined) throw new Error(`the kind of disk loss must be one of ${DATA_LOSS_KINDS.join(', ')}`);
+    return forEachNode(cluster, [id], () => cluster.damageDisk(id, damage, Number(from)));
   },
-  terms: (world, words) => each(world, words, (id) => world.terms(id)),
-  repaired: (world, words) => each(world, words, (id) => world.repaired(id)),
-  state: (world) => world.state(),
-  logs: (world) => world.logs(),
+  terms: (cluster, args) => forEachNode(cluster, args, (id) => cluster.reportPeerTerms(id)),
+  repaired: (cluster, args) => forEachNode(cluster, args, (id) => cluster.completeRepair(id)),
+  state: (cluster) => cluster.state(),
+  logs: (cluster) => cluster.logs(),
 };
 
 /** Carries out a script. Returns it with what really came of each command; comments and empty lines stay. @throws Error naming the line. */
-export function perform(script: string): string {
+export function runScript(script: string): string {
   const lines: string[] = [];
-  let world: World | null = null;
+  let cluster: ScriptedCluster | null = null;
   for (const [i, line] of script.split('\n').entries()) {
     if (line.startsWith('    ')) continue;
     lines.push(line);
     if (line === '' || line.startsWith('#')) continue;
-    const [command = '', ...words] = line.split(' ');
+    const [command = '', ...args] = line.split(' ');
     try {
-      if (command === 'nodes') world = worldOf(words);
-      if (world === null) throw new Error('a script must begin with the nodes command');
-      const output = command === 'nodes' ? world.state() : commandNamed(command)(world, words);
-      const came = output ?? world.take();
-      for (const text of came.length > 0 ? came : ['(nothing)']) lines.push(`    ${text}`);
+      if (command === 'nodes') cluster = createCluster(args);
+      if (cluster === null) throw new Error('a script must begin with the nodes command');
+      const output = command === 'nodes' ? cluster.state() : findCommand(command)(cluster, args);
+      const outputLines = output ?? cluster.takeTrace();
+      for (const text of outputLines.length > 0 ? outputLines : ['(nothing)']) lines.push(`    ${text}`);
     } catch (cause) {
       throw new Error(`line ${i + 1}, ${line}: ${cause instanceof Error ? cause.message : cause}`, { cause });
     }
@@ -90,41 +95,41 @@ export function perform(script: string): string {
   return lines.join('\n');
 }
 
-function commandNamed(name: string): (typeof COMMANDS)[string] {
+function findCommand(name: string): (typeof COMMANDS)[string] {
   const command = COMMANDS[name];
   if (command === undefined) throw new Error(`unknown command ${name}`);
   return command;
 }
 
 // For each node that is named, or for all.
-function each(world: World, ids: readonly NodeId[], what: (id: NodeId) => void): undefined {
-  for (const id of ids.length > 0 ? ids : world.ids) what(id);
+function forEachNode(cluster: ScriptedCluster, ids: readonly NodeId[], action: (id: NodeId) => void): undefined {
+  for (const id of ids.length > 0 ? ids : cluster.ids) action(id);
 }
 
-function deliver(world: World, words: readonly string[]): undefined {
-  const fate = words.find((one): one is Fate => one === 'drop' || one === 'duplicate') ?? 'arrive';
-  const picks = words.filter((one) => one !== fate && one !== 'reverse');
-  world.deliver(pickerOf(picks), fate, words.includes('reverse'));
+function deliver(cluster: ScriptedCluster, args: readonly string[]): undefined {
+  const deliveryAction = args.find((arg): arg is DeliveryAction => arg === 'drop' || arg === 'duplicate') ?? 'arrive';
+  const filterArgs = args.filter((arg) => arg !== deliveryAction && arg !== 'reverse');
+  cluster.deliver(parseFilter(filterArgs), deliveryAction, args.includes('reverse'));
 }
 
 // "n1-> n2->n3 append heartbeat": the links, or all, and the kinds, or all.
-function pickerOf(words: readonly string[]): (flight: Flight) => boolean {
-  const links = words.filter((one) => one.includes('->')).map((one) => one.split('->'));
-  const kinds = words.filter((one) => !one.includes('->'));
-  for (const one of kinds)
-    if (!(one in KINDS)) throw new Error(`${one} is not a link, a message kind or a delivery action`);
+function parseFilter(args: readonly string[]): (inFlight: InFlightMessage) => boolean {
+  const links = args.filter((arg) => arg.includes('->')).map((arg) => arg.split('->'));
+  const kinds = args.filter((arg) => !arg.includes('->'));
+  for (const arg of kinds)
+    if (!(arg in KINDS)) throw new Error(`${arg} is not a link, a message kind or a delivery action`);
   return ({ from, to, message }) =>
     (kinds.length === 0 || kinds.includes(message.kind)) &&
     (links.length === 0 || links.some(([a, b]) => (a === '' || a === from) && (b === '' || b === to)));
 }
 
-function worldOf(words: readonly string[]): World {
-  const { ids, configuration, settings } = membersIn(words);
-  return new World(ids, configuration, settings);
+function createCluster(args: readonly string[]): ScriptedCluster {
+  const { ids, configuration, settings } = parseMembers(args);
+  return new ScriptedCluster(ids, configuration, settings);
 }
 
 // "n1 n2 outgoing n3 learners n4 outside n5 append_runs_max=1": voters first.
-function membersIn(words: readonly string[]): {
+function parseMembers(args: readonly string[]): {
   ids: NodeId[];
   configuration: Configuration;
   settings: Partial<RaftSettings>;
@@ -132,19 +137,19 @@ function membersIn(words: readonly string[]): {
   const configuration: Record<keyof Configuration, NodeId[]> = { voters: [], outgoing: [], learners: [] };
   const named = { ...configuration, outside: [] };
   const settings: Partial<Record<string, number>> = {};
-  let half: NodeId[] = named.voters;
-  for (const one of words) {
-    const [name = '', value] = one.split('=');
+  let currentList: NodeId[] = named.voters;
+  for (const arg of args) {
+    const [name = '', value] = arg.split('=');
     if (value !== undefined) {
       if (!(name in DEFAULT_RAFT_SETTINGS)) throw new Error(`unknown setting ${name}`);
       settings[name] = Number(value);
-    } else if (one === 'outgoing' || one === 'learners' || one === 'outside') half = named[one];
-    else half.push(one);
+    } else if (arg === 'outgoing' || arg === 'learners' || arg === 'outside') currentList = named[arg];
+    else currentList.push(arg);
   }
   return { ids: [...new Set(Object.values(named).flat())], configuration, settings };
 }
 
-function milliseconds(text: string): number {
+function parseDuration(text: string): number {
   const ms = Number(text.replace(/ms$/, ''));
   if (!text.endsWith('ms') || !Number.isInteger(ms))
     throw new Error(`invalid duration ${text}; expected a value such as 100ms`);

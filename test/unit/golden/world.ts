@@ -10,57 +10,66 @@ import {
   type Proposal,
   type RaftSettings,
 } from '../../../node/raft/types.js';
-import { Checks } from '../raft-checks.js';
-import type { Damage } from '../raft-disk.js';
+import { RaftSafetyChecker } from '../raft-checks.js';
+import type { DataLossKind } from '../raft-disk.js';
 import { GROUP } from '../raft-harness.js';
-import { Machine } from '../raft-machine.js';
-import { changes, entriesOf, messageText, portraitOf, proposalText, readText, runText, saveText } from './print.js';
+import { SimulatedRaftNode } from '../raft-machine.js';
+import {
+  captureState,
+  describeChanges,
+  formatEntryBatch,
+  formatLogEntries,
+  formatMessage,
+  formatProposal,
+  formatReadResult,
+  formatWrite,
+} from './print.js';
 
 /** A message on its way. */
-export interface Flight {
+export interface InFlightMessage {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly message: PeerMessage;
 }
 
 /** What may become of messages that are picked. `duplicate`: a copy arrives, the message itself stays on its way. */
-export type Fate = 'arrive' | 'drop' | 'duplicate';
+export type DeliveryAction = 'arrive' | 'drop' | 'duplicate';
 
 const SETTLE_STEPS_MAX = 1000;
 /** Every random draw is the middle: an election time-out lasts one and a half times `election_ms`. */
-const MIDDLE = { uint32: () => 0x8000_0000 };
+const MIDPOINT_RANDOM = { uint32: () => 0x8000_0000 };
 
-export class World {
-  readonly #machines: Machine[];
-  readonly #checks: Checks;
+export class ScriptedCluster {
+  readonly #machines: SimulatedRaftNode[];
+  readonly #checks: RaftSafetyChecker;
   /** Each node has a clock of its own: a script says whose time passes. */
   readonly #clocks = new Map<NodeId, number>();
-  #flights: Flight[] = [];
+  #inFlight: InFlightMessage[] = [];
   readonly #links = new Set<string>();
-  readonly #cut = new Set<string>();
+  readonly #partition = new Set<string>();
   readonly #stalled = new Set<NodeId>();
   readonly #paused = new Set<NodeId>();
   /** What each disk is writing, as it was when that began. */
   readonly #writing = new Map<NodeId, string>();
-  #contexts = 0;
-  #lines: string[] = [];
+  #lastReadContext = 0;
+  #trace: string[] = [];
 
   constructor(ids: readonly NodeId[], configuration: Configuration, settings: Partial<RaftSettings>) {
     const options = {
       groups: [GROUP],
       configuration,
       settings: { ...DEFAULT_RAFT_SETTINGS, ...settings },
-      random: MIDDLE,
+      random: MIDPOINT_RANDOM,
     };
-    this.#machines = ids.map((id) => new Machine(id, options));
-    this.#checks = new Checks(() => this.#machines);
+    this.#machines = ids.map((id) => new SimulatedRaftNode(id, options));
+    this.#checks = new RaftSafetyChecker(() => this.#machines);
     for (const id of ids) this.start(id);
-    this.take();
+    this.takeTrace();
   }
 
   /** What has happened since the last time. */
-  take(): string[] {
-    return this.#lines.splice(0);
+  takeTrace(): string[] {
+    return this.#trace.splice(0);
   }
 
   // --- time ---------------------------------------------------------------------------------------------------------------------
@@ -71,11 +80,11 @@ export class World {
     const due = this.#group(id).deadline();
     if (this.#group(id).isLeader) throw new Error(`${id} is the leader and has no election timeout`);
     this.#clocks.set(id, due);
-    this.#happen(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
+    this.#applyEvent(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
   }
 
   /** Time passes for a node; what falls due does so in its time. One that stands still does not notice. */
-  pass(id: NodeId, ms: number): void {
+  advanceClock(id: NodeId, ms: number): void {
     const begin = this.#now(id);
     const { multi } = this.#machine(id);
     const deadline = () =>
@@ -84,7 +93,7 @@ export class World {
       if (steps > SETTLE_STEPS_MAX) throw new Error(`the timers of ${id} keep firing`);
       const due = Math.max(this.#now(id), deadline());
       this.#clocks.set(id, due);
-      this.#happen(id, `${id} after ${due - begin} ms`, () => multi.tick(due), true);
+      this.#applyEvent(id, `${id} after ${due - begin} ms`, () => multi.tick(due), true);
     }
     this.#clocks.set(id, begin + ms);
   }
@@ -95,51 +104,53 @@ export class World {
 
   resume(id: NodeId): void {
     this.#paused.delete(id);
-    this.pass(id, 0);
+    this.advanceClock(id, 0);
   }
 
   // --- messages -------------------------------------------------------------------------------------------------------------------
 
   /** Does with those messages on their way that are picked what is said, in order or the last one first. */
-  deliver(picked: (flight: Flight) => boolean, fate: Fate, reversed: boolean): void {
-    const flights = this.#flights.filter((flight) => picked(flight) && (fate === 'drop' || this.#reachable(flight)));
+  deliver(filter: (flight: InFlightMessage) => boolean, action: DeliveryAction, reversed: boolean): void {
+    const flights = this.#inFlight.filter(
+      (flight) => filter(flight) && (action === 'drop' || this.#isReachable(flight)),
+    );
     for (const flight of reversed ? flights.reverse() : flights) {
-      if (fate !== 'duplicate') this.#flights = this.#flights.filter((one) => one !== flight);
-      if (fate === 'drop') this.#lines.push(`lost: ${flightText(flight)}`);
+      if (action !== 'duplicate') this.#inFlight = this.#inFlight.filter((item) => item !== flight);
+      if (action === 'drop') this.#trace.push(`lost: ${formatInFlight(flight)}`);
       else this.#arrive(flight);
     }
   }
 
   /** Delivers what is picked, then lets every disk finish its write, over and over until nothing is left to do. */
-  settle(picked: (flight: Flight) => boolean): void {
+  settle(filter: (flight: InFlightMessage) => boolean): void {
     for (let steps = 0; steps < SETTLE_STEPS_MAX; steps++) {
       const writing = this.ids.filter((id) => this.#writing.has(id) && !this.#stalled.has(id) && !this.#paused.has(id));
-      if (this.#flights.some((one) => picked(one) && this.#reachable(one))) this.deliver(picked, 'arrive', false);
-      else if (writing.length > 0) for (const id of writing) this.save(id);
+      if (this.#inFlight.some((item) => filter(item) && this.#isReachable(item))) this.deliver(filter, 'arrive', false);
+      else if (writing.length > 0) for (const id of writing) this.completeWrite(id);
       else return;
     }
     throw new Error('the cluster does not settle');
   }
 
   /** From now on messages between two nodes are lost, and neither notices. */
-  cut(a: NodeId, b: NodeId): void {
-    this.#cut.add(pair(a, b));
+  partition(a: NodeId, b: NodeId): void {
+    this.#partition.add(linkKey(a, b));
   }
 
   /** They get through again, and connections that could not be made are. */
-  mend(): void {
-    this.#cut.clear();
+  heal(): void {
+    this.#partition.clear();
     for (const a of this.ids) for (const b of this.ids) this.#connect(a, b);
   }
 
   // --- disks and processes --------------------------------------------------------------------------------------------------------
 
   /** A disk confirms what it is writing; the next write begins. */
-  save(id: NodeId): void {
+  completeWrite(id: NodeId): void {
     const text = this.#writing.get(id);
     if (text === undefined) throw new Error(`${id} has no disk write in progress`);
     this.#writing.delete(id);
-    this.#happen(id, `${id} has saved ${text}`, () => this.#machine(id).saved(this.#now(id)));
+    this.#applyEvent(id, `${id} has saved ${text}`, () => this.#machine(id).finishWrite(this.#now(id)));
   }
 
   /** A disk confirms nothing any more unless told to by `save`, or it does again. */
@@ -155,8 +166,8 @@ export class World {
     this.#paused.delete(id);
     this.deliver(({ from, to }) => from === id || to === id, 'drop', false);
     for (const peer of this.ids)
-      if (this.#links.delete(pair(id, peer)))
-        this.#happen(peer, `${peer} loses ${id}`, (multi) => multi.onDisconnected(id, this.#now(peer)), true);
+      if (this.#links.delete(linkKey(id, peer)))
+        this.#applyEvent(peer, `${peer} loses ${id}`, (multi) => multi.onDisconnected(id, this.#now(peer)), true);
   }
 
   /** A process starts from what is on its disk, and everyone who is up connects with it. */
@@ -164,7 +175,7 @@ export class World {
     if (this.#isUp(id)) throw new Error(`${id} is already running`);
     this.#clocks.set(id, this.#clocks.get(id) ?? 0);
     this.#machine(id).start(this.#now(id));
-    this.#lines.push(this.#stateOf(id));
+    this.#trace.push(this.#formatState(id));
     for (const peer of this.ids) this.#connect(id, peer);
   }
 
@@ -173,11 +184,11 @@ export class World {
   /** Writes down what a node has applied, durably at once; all but `tail` entries of its log below that go. */
   checkpoint(id: NodeId, tail: number): void {
     const machine = this.#machine(id);
-    const checkpoint = machine.cut(this.#group(id));
+    const checkpoint = machine.captureCheckpoint(this.#group(id));
     if (checkpoint === null) throw new Error(`${id} has nothing to checkpoint, or its term is not durable`);
-    machine.flush(GROUP, checkpoint);
-    this.#happen(id, `${id} has written a checkpoint as of ${checkpoint.index}/${checkpoint.term}`, () =>
-      machine.flushed(this.#group(id), tail),
+    machine.startFlush(GROUP, checkpoint);
+    this.#applyEvent(id, `${id} has written a checkpoint as of ${checkpoint.index}/${checkpoint.term}`, () =>
+      machine.finishFlush(this.#group(id), tail),
     );
   }
 
@@ -188,68 +199,68 @@ export class World {
     const leaderTerm = this.#group(from).term;
     const text = `a snapshot t${leaderTerm} as of ${checkpoint.index}/${checkpoint.term}`;
     const offer = `${from} offers ${to} ${text}`;
-    this.#happen(to, offer, () => void this.#group(to).onHeartbeat(from, leaderTerm, 0, 0, this.#now(to)), true);
-    const taken = () => this.#machine(to).install(this.#group(to), checkpoint, leaderTerm, this.#now(to));
+    this.#applyEvent(to, offer, () => void this.#group(to).onHeartbeat(from, leaderTerm, 0, 0, this.#now(to)), true);
+    const install = () => this.#machine(to).install(this.#group(to), checkpoint, leaderTerm, this.#now(to));
     let done = false;
-    this.#happen(to, `${to} has all of ${text}`, () => {
-      done = taken();
+    this.#applyEvent(to, `${to} has all of ${text}`, () => {
+      done = install();
       return done ? null : 'leaves it';
     });
     if (!done) return;
-    this.#happen(from, `${from} hears that ${to} has it`, () =>
+    this.#applyEvent(from, `${from} hears that ${to} has it`, () =>
       this.#group(from).onSnapshotSent(to, checkpoint.index, this.#now(from)),
     );
   }
 
   /** The disk of a node that is down loses something. */
-  lose(id: NodeId, what: Damage, from: number): void {
+  damageDisk(id: NodeId, damage: DataLossKind, from: number): void {
     if (this.#isUp(id)) throw new Error(`${id} must be down to lose data`);
-    this.#machine(id).diskOf(GROUP).damage(what, from);
-    this.#lines.push(`${id} has left: ${onDisk(this.#machine(id)) || 'nothing'}`);
+    this.#machine(id).diskOf(GROUP).loseData(damage, from);
+    this.#trace.push(`${id} has left: ${formatDiskLog(this.#machine(id)) || 'nothing'}`);
   }
 
   /** A damaged node has asked all others for their terms. */
-  terms(id: NodeId): void {
-    const others = this.ids.filter((one) => one !== id);
-    const term = Math.max(...others.map((one) => this.#group(one).term));
-    this.#happen(id, `${id} hears that no other is beyond t${term}`, () =>
+  reportPeerTerms(id: NodeId): void {
+    const others = this.ids.filter((item) => item !== id);
+    const term = Math.max(...others.map((item) => this.#group(item).term));
+    this.#applyEvent(id, `${id} hears that no other is beyond t${term}`, () =>
       this.#group(id).enterRepairTerm(term, this.#now(id)),
     );
   }
 
   /** That a node is whole again has been written down. */
-  repaired(id: NodeId): void {
+  completeRepair(id: NodeId): void {
     const machine = this.#machine(id);
-    machine.diskOf(GROUP).repaired();
-    this.#checks.repaired(machine, this.#group(id));
-    this.#happen(id, `${id} has written down that it is whole`, () => this.#group(id).endRepair());
+    machine.diskOf(GROUP).finishRepair();
+    this.#checks.checkRepaired(machine, this.#group(id));
+    this.#applyEvent(id, `${id} has written down that it is whole`, () => this.#group(id).endRepair());
   }
 
   // --- what users do --------------------------------------------------------------------------------------------------------------
 
   propose(id: NodeId, entries: readonly Proposal[]): void {
-    this.#happen(id, `${id} is given ${entries.map(proposalText).join(', ')}`, () => {
+    this.#applyEvent(id, `${id} is given ${entries.map(formatProposal).join(', ')}`, () => {
       const result = this.#group(id).propose(entries, this.#now(id));
       return typeof result === 'string' ? `refuses: ${result}` : null;
     });
   }
 
   /** A node is told what the group is to become. */
-  aim(id: NodeId, target: Members): void {
-    this.#happen(id, `${id} is told what the group is to become`, () =>
+  setTarget(id: NodeId, target: Members): void {
+    this.#applyEvent(id, `${id} is told what the group is to become`, () =>
       this.#group(id).setTargetMembers(target, this.#now(id)),
     );
   }
 
   read(id: NodeId): void {
-    const context = ++this.#contexts;
-    this.#happen(id, `${id} is asked for read ${context}`, (multi) =>
+    const context = ++this.#lastReadContext;
+    this.#applyEvent(id, `${id} is asked for read ${context}`, (multi) =>
       this.#group(id).requestReadIndex(context, multi.nextRound, this.#now(id)),
     );
   }
 
   transfer(id: NodeId, to: NodeId): void {
-    this.#happen(id, `${id} is told to hand over to ${to}`, () =>
+    this.#applyEvent(id, `${id} is told to hand over to ${to}`, () =>
       this.#group(id).transferLeadership(to, this.#now(id)) ? null : 'refuses',
     );
   }
@@ -262,16 +273,18 @@ export class World {
 
   /** A line for every node: its part, term, log and commit index, and what its disk says of term and vote. */
   state(): string[] {
-    return this.ids.map((id) => this.#stateOf(id));
+    return this.ids.map((id) => this.#formatState(id));
   }
 
   /** A line for every node: its log; of one that is down, that on its disk. */
   logs(): string[] {
     return this.#machines.map((machine) => {
-      if (machine.multi === null) return `${machine.id} down: ${onDisk(machine) || 'empty'}`;
+      if (machine.multi === null) return `${machine.id} down: ${formatDiskLog(machine) || 'empty'}`;
       const { commit, durable } = this.#group(machine.id).view();
       const { first } = this.#group(machine.id).log;
-      const entries = entriesOf(this.#group(machine.id)).map((text, i) => (first + i <= durable ? text : `[${text}]`));
+      const entries = formatLogEntries(this.#group(machine.id)).map((text, i) =>
+        first + i <= durable ? text : `[${text}]`,
+      );
       const known = Math.max(0, commit - first + 1);
       const halves = [entries.slice(0, known), entries.slice(known)].map((half) => half.join(', '));
       return `${machine.id}: ${first > 1 ? `... ${first - 1}, ` : ''}${halves.join(' | ').trim()}`;
@@ -280,90 +293,97 @@ export class World {
 
   // --- how it works ---------------------------------------------------------------------------------------------------------------
 
-  #stateOf(id: NodeId): string {
+  #formatState(id: NodeId): string {
     const machine = this.#machine(id);
     const { term, vote } = machine.disk.get(GROUP)?.state ?? { term: 0, vote: '' };
     const disk = `on disk t${term} vote ${vote || 'none'}`;
     if (machine.multi === null) return `${id} down, ${disk}`;
     const { role, term: now, leader, last, commit, first, repairing } = this.#group(id).view();
-    const under = role === 'leader' ? '' : ` under ${leader || 'nobody'}`;
+    const leaderText = role === 'leader' ? '' : ` under ${leader || 'nobody'}`;
     const from = first > 1 ? ` behind ${first - 1}` : '';
     const log = last === 0 ? 'log empty' : `log${from} to ${last}/${this.#group(id).log.lastTerm}`;
-    return `${id} ${role} in t${now}${under}, ${log}, commit ${commit}, ${disk}${repairing ? ', under repair' : ''}`;
+    return `${id} ${role} in t${now}${leaderText}, ${log}, commit ${commit}, ${disk}${repairing ? ', under repair' : ''}`;
   }
 
-  #arrive(flight: Flight): void {
+  #arrive(flight: InFlightMessage): void {
     const { from, to, message } = flight;
-    this.#happen(to, flightText(flight), (multi) => multi.receive(from, message, this.#now(to)));
+    this.#applyEvent(to, formatInFlight(flight), (multi) => multi.receive(from, message, this.#now(to)));
   }
 
   // Something happens to a node that is up, then it has its turn. What comes of it stands below the title, which some go without.
-  #happen(id: NodeId, title: string, what: (multi: MultiRaft) => unknown, onlyIfNews = false): void {
+  #applyEvent(id: NodeId, title: string, event: (multi: MultiRaft) => unknown, skipIfNoEffects = false): void {
     const machine = this.#machine(id);
     const { multi } = machine;
     if (multi === null) return;
-    const before = portraitOf(this.#group(id));
-    const said = what(multi);
+    const before = captureState(this.#group(id));
+    const result = event(multi);
     multi.sendHeartbeatsIfDue(this.#now(id));
-    const news = [
-      ...(typeof said === 'string' ? [said] : []),
-      ...changes(before, portraitOf(this.#group(id))),
-      ...this.#takeOut(machine, multi),
-      ...this.#beginSave(machine),
+    const effects = [
+      ...(typeof result === 'string' ? [result] : []),
+      ...describeChanges(before, captureState(this.#group(id))),
+      ...this.#drainOutbox(machine, multi),
+      ...this.#beginWrite(machine),
     ];
-    this.#checks.after(machine);
-    if (news.length > 0 || !onlyIfNews) this.#lines.push(title, ...news.map((line) => `  ${line}`));
+    this.#checks.checkNode(machine);
+    if (effects.length > 0 || !skipIfNoEffects) this.#trace.push(title, ...effects.map((line) => `  ${line}`));
   }
 
-  #takeOut(machine: Machine, multi: MultiRaft): string[] {
+  #drainOutbox(machine: SimulatedRaftNode, multi: MultiRaft): string[] {
     const group = this.#group(machine.id);
-    const news: string[] = [];
+    const effects: string[] = [];
     for (let out = group.takeOutbox(), more = true; more; out = group.takeOutbox()) {
-      if (out.stepDownReason !== '') news.push(`because ${out.stepDownReason}`);
-      for (const { to, message } of out.messages) news.push(this.#send(machine, to, message));
-      for (const result of out.reads) news.push(`answers ${readText(result)}`);
+      if (out.stepDownReason !== '') effects.push(`because ${out.stepDownReason}`);
+      for (const { to, message } of out.messages) effects.push(this.#send(machine, to, message));
+      for (const result of out.reads) effects.push(`answers ${formatReadResult(result)}`);
       for (const run of out.loads) {
-        news.push(`reads ${runText(run)} from its disk`);
+        effects.push(`reads ${formatEntryBatch(run)} from its disk`);
         group.onBatchLoaded(run, run.location as Buffer, this.#now(machine.id));
       }
-      for (const peer of out.snapshots) news.push(`wants a snapshot sent to ${peer}`);
-      if (out.repaired) news.push('holds everything again');
+      for (const peer of out.snapshots) effects.push(`wants a snapshot sent to ${peer}`);
+      if (out.repaired) effects.push('holds everything again');
       more = out.loads.length > 0;
     }
-    for (const { to, message } of multi.takeMessages()) news.push(this.#send(machine, to, message));
+    for (const { to, message } of multi.takeMessages()) effects.push(this.#send(machine, to, message));
     machine.apply(group);
-    return news;
+    return effects;
   }
 
-  #beginSave(machine: Machine): string[] {
-    machine.pump(this.#now(machine.id));
+  #beginWrite(machine: SimulatedRaftNode): string[] {
+    machine.startWrite(this.#now(machine.id));
     const save = machine.saving[0];
     if (save === undefined || this.#writing.has(machine.id)) return [];
-    this.#writing.set(machine.id, saveText(save));
-    return [`saves ${saveText(save)}`];
+    this.#writing.set(machine.id, formatWrite(save));
+    return [`saves ${formatWrite(save)}`];
   }
 
-  #send(machine: Machine, to: NodeId, message: PeerMessage): string {
-    this.#checks.leaving(machine, to, message);
-    const lost = this.#cut.has(pair(machine.id, to)) || !this.#isUp(to);
-    if (!lost) this.#flights.push({ from: machine.id, to, message });
-    return `${lost ? '-x' : '->'} ${to} ${messageText(message)}`;
+  #send(machine: SimulatedRaftNode, to: NodeId, message: PeerMessage): string {
+    this.#checks.checkOutgoing(machine, to, message);
+    const lost = this.#partition.has(linkKey(machine.id, to)) || !this.#isUp(to);
+    if (!lost) this.#inFlight.push({ from: machine.id, to, message });
+    return `${lost ? '-x' : '->'} ${to} ${formatMessage(message)}`;
   }
 
   // Both ends of a connection notice that it is there.
   #connect(a: NodeId, b: NodeId): void {
-    if (a === b || !this.#isUp(a) || !this.#isUp(b) || this.#links.has(pair(a, b)) || this.#cut.has(pair(a, b))) return;
-    this.#links.add(pair(a, b));
-    this.#happen(a, `${a} meets ${b}`, (multi) => multi.onConnected(b, this.#now(a)), true);
-    this.#happen(b, `${b} meets ${a}`, (multi) => multi.onConnected(a, this.#now(b)), true);
+    if (
+      a === b ||
+      !this.#isUp(a) ||
+      !this.#isUp(b) ||
+      this.#links.has(linkKey(a, b)) ||
+      this.#partition.has(linkKey(a, b))
+    )
+      return;
+    this.#links.add(linkKey(a, b));
+    this.#applyEvent(a, `${a} meets ${b}`, (multi) => multi.onConnected(b, this.#now(a)), true);
+    this.#applyEvent(b, `${b} meets ${a}`, (multi) => multi.onConnected(a, this.#now(b)), true);
   }
 
-  #reachable({ to }: Flight): boolean {
+  #isReachable({ to }: InFlightMessage): boolean {
     return !this.#paused.has(to);
   }
 
   #isUp(id: NodeId): boolean {
-    return this.#machines.some((one) => one.id === id && one.multi !== null);
+    return this.#machines.some((item) => item.id === id && item.multi !== null);
   }
 
   #now(id: NodeId): number {
@@ -376,22 +396,22 @@ export class World {
     return group;
   }
 
-  #machine(id: NodeId): Machine {
-    const machine = this.#machines.find((one) => one.id === id);
+  #machine(id: NodeId): SimulatedRaftNode {
+    const machine = this.#machines.find((item) => item.id === id);
     if (machine === undefined) throw new Error(`unknown node ${id}`);
     return machine;
   }
 }
 
-function pair(a: NodeId, b: NodeId): string {
+function linkKey(a: NodeId, b: NodeId): string {
   return a < b ? `${a} ${b}` : `${b} ${a}`;
 }
 
-function flightText({ from, to, message }: Flight): string {
-  return `${from} -> ${to} ${messageText(message)}`;
+function formatInFlight({ from, to, message }: InFlightMessage): string {
+  return `${from} -> ${to} ${formatMessage(message)}`;
 }
 
-function onDisk(machine: Machine): string {
+function formatDiskLog(machine: SimulatedRaftNode): string {
   const runs = machine.disk.get(GROUP)?.runs ?? [];
-  return runs.map((run) => runText(run)).join(', ');
+  return runs.map((run) => formatEntryBatch(run)).join(', ');
 }
