@@ -11,7 +11,7 @@ import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { projectRoot } from '../mutations/source.js';
 import { hasNodeCaughtUp } from '../soak/ready.js';
-import { Programs } from '../upgrade/programs.js';
+import { BasicLoad } from '../upgrade/programs.js';
 import { checkDashboardQueries } from './dashboard.js';
 import { type ActiveAlerts, Prometheus } from './prometheus.js';
 
@@ -45,7 +45,7 @@ const INITIAL_MEMBERS = ['n1', 'n2', 'n3'];
 
 await cluster.start();
 const client = await cluster.client();
-const workloads = new Programs([client]);
+const workloads = new BasicLoad([client]);
 await using prometheus = await Prometheus.start(directory, scrapeTargets(...INITIAL_MEMBERS));
 
 const sendAdmin = (node: string, request: string, argument: object) => client.admin(request, argument, { node });

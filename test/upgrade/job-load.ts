@@ -4,15 +4,15 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { ScheduleLoad } from './schedule-load.js';
 
 const GROUPS_PER_CLIENT = 3;
-const PAUSE_MS = 40;
+const PRODUCE_INTERVAL_MS = 40;
 /** Deliveries per second of the rate-limited queue. The producers are faster, so the limit is always in effect. */
-const RATE = 10;
+const RATE_LIMIT = 10;
 /** The limiter allows a burst of one second, and its clock can be up to one second ahead. */
 const BURST_SECONDS = 2;
-const DRAIN_MS_MAX = 60_000;
+const DRAIN_TIMEOUT_MS = 60_000;
 
 /** A statement about the load, and whether it holds. */
-export type Check = readonly [holds: boolean, statement: string];
+export type LoadCheck = readonly [holds: boolean, statement: string];
 
 interface OrderedJob {
   readonly group: string;
@@ -33,7 +33,7 @@ export class JobLoad {
   readonly #groups = new Map<string, { produced: number; readonly delivered: number[] }>();
   /** The expected result by job ID. */
   readonly #results = new Map<number, string>();
-  readonly #limited = { produced: new Set<string>(), delivered: [] as string[] };
+  readonly #rateLimitedJobs = { produced: new Set<string>(), delivered: [] as string[] };
 
   /** True if the release of this client has the features. */
   static isSupportedBy(client: Cluster): boolean {
@@ -49,7 +49,7 @@ export class JobLoad {
 
   async start(): Promise<void> {
     await this.#admin.queue('results').settings({ keep_ms: 3_600_000 });
-    await this.#admin.queue('limited').settings({ rate: RATE });
+    await this.#admin.queue('limited').settings({ rate: RATE_LIMIT });
     await this.#schedules.start();
     this.#startedAt = performance.now();
     for (const [i, client] of this.#clients.entries()) {
@@ -60,7 +60,7 @@ export class JobLoad {
   }
 
   /** Stops the producers, lets the workers drain the queues, and checks the outcome. */
-  async stop(): Promise<Check[]> {
+  async stop(): Promise<LoadCheck[]> {
     const schedules = await this.#schedules.stop();
     this.#isProducing = false;
     await Promise.all(this.#producers);
@@ -69,7 +69,7 @@ export class JobLoad {
     for (const queue of ['ordered', 'results', 'limited']) await this.#drain(queue);
     this.#stopWorkers.abort();
     await Promise.all(this.#workers);
-    const { produced, delivered } = this.#limited;
+    const { produced, delivered } = this.#rateLimitedJobs;
     return [
       [this.#failures.length === 0, `no call of a producer or worker failed ${this.#failures.slice(0, 3)}`],
       this.#checkGroups(),
@@ -89,39 +89,39 @@ export class JobLoad {
       const group = `${name}-${i}`;
       const record = { produced: 0, delivered: [] };
       this.#groups.set(group, record);
-      this.#produce(async (n) => {
+      this.#startProducer(async (n) => {
         await queue.produce({ group, n }, { group });
         record.produced++;
       });
     }
-    this.#work<OrderedJob>(client, 'ordered', async ({ group, n }) => {
+    this.#startWorker<OrderedJob>(client, 'ordered', async ({ group, n }) => {
       // Uneven durations: if two jobs of a message group were in flight together, the later one could finish first.
-      await sleep(n % 4 === 0 ? 2 * PAUSE_MS : 0);
+      await sleep(n % 4 === 0 ? 2 * PRODUCE_INTERVAL_MS : 0);
       this.#groups.get(group)?.delivered.push(n);
     });
   }
 
   #startResults(client: Cluster, name: string): void {
     const queue = client.queue<string>('results');
-    this.#produce(async (n) => {
+    this.#startProducer(async (n) => {
       const body = `${name} ${n}`;
       const { id } = await queue.produce(body);
       this.#results.set(id, resultOf(body));
       const report = await queue.result(id, { wait_ms: 20_000 });
       if (report?.kind !== 'completed') throw new Error(`job ${id} has no result: ${JSON.stringify(report)}`);
     });
-    this.#work(client, 'results', resultOf);
+    this.#startWorker(client, 'results', resultOf);
   }
 
   #startRateLimited(client: Cluster, name: string): void {
-    this.#produce(async (n) => {
+    this.#startProducer(async (n) => {
       await client.queue('limited').produce(`${name} ${n}`);
-      this.#limited.produced.add(`${name} ${n}`);
+      this.#rateLimitedJobs.produced.add(`${name} ${n}`);
     });
-    this.#work<string>(client, 'limited', (body) => void this.#limited.delivered.push(body));
+    this.#startWorker<string>(client, 'limited', (body) => void this.#rateLimitedJobs.delivered.push(body));
   }
 
-  #checkGroups(): Check {
+  #checkGroups(): LoadCheck {
     const groups = [...this.#groups.values()];
     const total = groups.reduce((sum, { produced }) => sum + produced, 0);
     return [
@@ -130,35 +130,35 @@ export class JobLoad {
     ];
   }
 
-  async #checkResults(): Promise<Check> {
-    let wrong = 0;
+  async #checkResults(): Promise<LoadCheck> {
+    let wrongCount = 0;
     for (const [id, expected] of this.#results) {
       const report = await this.#admin.queue('results').result(id);
-      if (report?.kind !== 'completed' || report.value !== expected) wrong++;
+      if (report?.kind !== 'completed' || report.value !== expected) wrongCount++;
     }
-    return [wrong === 0, `all ${this.#results.size} job results are retained (missing or wrong: ${wrong})`];
+    return [wrongCount === 0, `all ${this.#results.size} job results are retained (missing or wrong: ${wrongCount})`];
   }
 
-  #checkRate(): Check {
-    const { length } = this.#limited.delivered;
+  #checkRate(): LoadCheck {
+    const { length } = this.#rateLimitedJobs.delivered;
     const seconds = (performance.now() - this.#startedAt) / 1000;
     return [
-      length > 0 && length <= RATE * (seconds + BURST_SECONDS),
-      `the limit of ${RATE} jobs per second held: ${length} were delivered in ${seconds.toFixed(1)} s`,
+      length > 0 && length <= RATE_LIMIT * (seconds + BURST_SECONDS),
+      `the limit of ${RATE_LIMIT} jobs per second held: ${length} were delivered in ${seconds.toFixed(1)} s`,
     ];
   }
 
-  #produce(produce: (n: number) => Promise<void>): void {
+  #startProducer(produce: (n: number) => Promise<void>): void {
     const loop = async () => {
       for (let n = 0; this.#isProducing; n++) {
         await produce(n).catch((error: Error) => this.#failures.push(error.message));
-        await sleep(PAUSE_MS);
+        await sleep(PRODUCE_INTERVAL_MS);
       }
     };
     this.#producers.push(loop());
   }
 
-  #work<Job>(client: Cluster, queue: string, handler: (job: Job) => unknown): void {
+  #startWorker<Job>(client: Cluster, queue: string, handler: (job: Job) => unknown): void {
     const fail = (error: unknown) => void this.#failures.push(String(error));
     const { signal } = this.#stopWorkers;
     const working = client
@@ -169,7 +169,7 @@ export class JobLoad {
 
   /** Gives up after DRAIN_MS_MAX. The checks then report the jobs that were not delivered. */
   async #drain(queue: string): Promise<void> {
-    for (const end = performance.now() + DRAIN_MS_MAX; performance.now() < end; await sleep(PAUSE_MS)) {
+    for (const end = performance.now() + DRAIN_TIMEOUT_MS; performance.now() < end; await sleep(PRODUCE_INTERVAL_MS)) {
       const { ready, delayed, taken } = await this.#admin.queue(queue).counts();
       if (ready + delayed + taken === 0) return;
     }

@@ -3,74 +3,74 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 
 /** Between two calls of a kind, ms. */
-const PAUSE_MS = 10;
+const CALL_INTERVAL_MS = 10;
 const QUEUES = ['jobs', 'mail', 'ships'];
 
-export interface Worked {
+export interface BasicLoadResult {
   readonly calls: number;
   readonly failures: readonly string[];
   /** Acknowledged messages that never came out. */
   readonly missing: number;
   /** Messages that came out twice. */
-  readonly doubled: number;
+  readonly duplicated: number;
   readonly longest_ms: number;
 }
 
-export class Programs {
+export class BasicLoad {
   readonly #clients: readonly Cluster[];
-  readonly #put = new Set<unknown>();
-  readonly #taken: unknown[] = [];
+  readonly #enqueued = new Set<unknown>();
+  readonly #dequeued: unknown[] = [];
   readonly #failures: string[] = [];
   #calls = 0;
   #longest_ms = 0;
-  #isOver = false;
-  readonly #ended: Promise<unknown>;
+  #isStopped = false;
+  readonly #finished: Promise<unknown>;
 
   constructor(clients: readonly Cluster[]) {
     this.#clients = clients;
-    this.#ended = Promise.all(
-      clients.flatMap((client, number) => [
+    this.#finished = Promise.all(
+      clients.flatMap((client, clientIndex) => [
         this.#repeat(async (n) => {
-          const body = `${number} ${n}`;
+          const body = `${clientIndex} ${n}`;
           await client.queue(QUEUES[n % QUEUES.length]).enqueue(body);
-          this.#put.add(body);
+          this.#enqueued.add(body);
         }),
-        this.#repeat((n) => this.#take(client, n)),
+        this.#repeat((n) => this.#dequeue(client, n)),
         this.#repeat(async (n) => (await client.lock(`lock-${n % 5}`).acquire()).release()),
       ]),
     );
   }
 
   /** Ends the work, and takes out what is left. */
-  async stop(): Promise<Worked> {
-    this.#isOver = true;
-    await this.#ended;
+  async stop(): Promise<BasicLoadResult> {
+    this.#isStopped = true;
+    await this.#finished;
     const [first] = this.#clients;
-    if (first !== undefined) for (const i of QUEUES.keys()) while (await this.#take(first, i));
-    const seen = new Set(this.#taken);
+    if (first !== undefined) for (const i of QUEUES.keys()) while (await this.#dequeue(first, i));
+    const seen = new Set(this.#dequeued);
     return {
       calls: this.#calls,
       failures: this.#failures,
-      missing: [...this.#put].filter((body) => !seen.has(body)).length,
-      doubled: this.#taken.length - seen.size,
+      missing: [...this.#enqueued].filter((body) => !seen.has(body)).length,
+      duplicated: this.#dequeued.length - seen.size,
       longest_ms: this.#longest_ms,
     };
   }
 
   /** Resolves false when the queue is empty. */
-  async #take(client: Cluster, n: number): Promise<boolean> {
+  async #dequeue(client: Cluster, n: number): Promise<boolean> {
     const message = await client.queue(QUEUES[n % QUEUES.length]).dequeue();
-    if (message !== undefined) this.#taken.push(message.body);
+    if (message !== undefined) this.#dequeued.push(message.body);
     return message !== undefined;
   }
 
   async #repeat(call: (n: number) => Promise<unknown>): Promise<void> {
-    for (let n = 0; !this.#isOver; n++) {
-      const begun = performance.now();
+    for (let n = 0; !this.#isStopped; n++) {
+      const startedAt = performance.now();
       await call(n).catch((error: Error) => this.#failures.push(error.message));
-      this.#longest_ms = Math.max(this.#longest_ms, performance.now() - begun);
+      this.#longest_ms = Math.max(this.#longest_ms, performance.now() - startedAt);
       this.#calls++;
-      await sleep(PAUSE_MS);
+      await sleep(CALL_INTERVAL_MS);
     }
   }
 }

@@ -6,12 +6,12 @@ import type { Cluster } from '../../protocol/client/index.js';
 const PERIOD_MS = 4000;
 const CRON = `*/${PERIOD_MS / 1000} * * * * *`;
 /** The first schedule uses CRON. The others use intervals, staggered so that some are due during a failover. */
-const SCHEDULES = 9;
+const SCHEDULE_COUNT = 9;
 /** How early or late a run can be. */
 const TOLERANCE_MS = 1000;
 
 /** The wall clock before and after a call, in milliseconds. */
-interface Span {
+interface CallSpan {
   readonly before: number;
   readonly after: number;
 }
@@ -19,43 +19,43 @@ interface Span {
 export class ScheduleLoad {
   readonly #client: Cluster;
   /** For each schedule, the start of its first period. */
-  #starts: Span[] = [];
+  #starts: CallSpan[] = [];
 
   constructor(client: Cluster) {
     this.#client = client;
   }
 
   async start(): Promise<void> {
-    this.#starts = await Promise.all(Array.from({ length: SCHEDULES }, (_, i) => this.#startOne(i)));
+    this.#starts = await Promise.all(Array.from({ length: SCHEDULE_COUNT }, (_, i) => this.#startSchedule(i)));
   }
 
   /** Removes the schedules, and checks that each has run once per period. */
   async stop(): Promise<readonly [holds: boolean, statement: string]> {
-    const counts = await Promise.all(this.#starts.map((start, i) => this.#stopOne(i, start)));
+    const counts = await Promise.all(this.#starts.map((start, i) => this.#stopSchedule(i, start)));
     const total = counts.reduce((sum, { runs }) => sum + runs, 0);
-    const wrong = counts.filter(({ runs, min, max }) => runs < min || runs > max);
-    const details = wrong.map(({ runs, min, max }) => `; got ${runs} runs, expected ${min} to ${max}`).join('');
-    return [wrong.length === 0, `none of ${total} scheduled runs was duplicated, and none is missing${details}`];
+    const mismatches = counts.filter(({ runs, min, max }) => runs < min || runs > max);
+    const details = mismatches.map(({ runs, min, max }) => `; got ${runs} runs, expected ${min} to ${max}`).join('');
+    return [mismatches.length === 0, `none of ${total} scheduled runs was duplicated, and none is missing${details}`];
   }
 
-  async #startOne(i: number): Promise<Span> {
+  async #startSchedule(i: number): Promise<CallSpan> {
     const queue = this.#queue(i);
     // Opens the session's lane in this shard, so that the timed call is short.
     await queue.unschedule('tick');
     if (i > 0) {
-      await sleep((i * PERIOD_MS) / SCHEDULES);
-      return timed(() => queue.schedule('tick', i, { every_ms: PERIOD_MS }));
+      await sleep((i * PERIOD_MS) / SCHEDULE_COUNT);
+      return timeCall(() => queue.schedule('tick', i, { every_ms: PERIOD_MS }));
     }
     await sleepUntilMidPeriod(0);
-    const { before, after } = await timed(() => queue.schedule('tick', i, { cron: CRON }));
+    const { before, after } = await timeCall(() => queue.schedule('tick', i, { cron: CRON }));
     const periodStart = (time: number) => time - (time % PERIOD_MS);
     return { before: periodStart(before), after: periodStart(after + TOLERANCE_MS) };
   }
 
-  async #stopOne(i: number, start: Span): Promise<{ runs: number; min: number; max: number }> {
+  async #stopSchedule(i: number, start: CallSpan): Promise<{ runs: number; min: number; max: number }> {
     // Far from any run, the minimum and the maximum are equal, unless a call was slow.
     await sleepUntilMidPeriod(start.before);
-    const end = await timed(() => this.#queue(i).unschedule('tick'));
+    const end = await timeCall(() => this.#queue(i).unschedule('tick'));
     return {
       runs: await this.#queue(i).size(),
       min: Math.floor((end.before - start.after - TOLERANCE_MS) / PERIOD_MS),
@@ -68,7 +68,7 @@ export class ScheduleLoad {
   }
 }
 
-async function timed(call: () => Promise<unknown>): Promise<Span> {
+async function timeCall(call: () => Promise<unknown>): Promise<CallSpan> {
   const before = Date.now();
   await call();
   return { before, after: Date.now() };
