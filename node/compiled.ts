@@ -1,4 +1,4 @@
-/** A program in one file, with what V8 made of it when it was built: compiling would be the longest part of a node's start. */
+/** Loads the node's bundle with the V8 code cache from the build, because compiling would dominate startup time. */
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
@@ -8,34 +8,31 @@ import { crc32 } from 'node:zlib';
 import { limitHeapGrowth } from './heap.js';
 import { disableOptimizer } from './optimizing.js';
 
-// What runs a thousand times a second is compiled after seconds and not minutes: the V8 of Node 20 waits three times as long by itself.
-// Later ones compile sooner, and complain about the option. Said before anything is compiled, since what is kept holds for the same options.
+// Optimize hot code within seconds, not minutes: V8 in Node 20 waits three times as long by default. Later versions
+// optimize sooner and warn about the flag. Flags must be set before compiling, because the code cache depends on them.
 if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=20000');
 limitHeapGrowth();
 disableOptimizer();
 
 export interface CompiledBundle {
-  /** V8 took what was kept. */
+  /** True if V8 accepted the code cache. */
   readonly taken: boolean;
   run(): void;
-  /** Keeps what V8 has compiled by now for the next start. */
+  /** Saves the code that V8 has compiled so far to the cache file, for the next start. */
   keep(): void;
 }
 
-/** What a bundle evaluates to (.ci/bundle.mjs). `here` is what `import.meta` is to a module. */
+/** The function that a bundle evaluates to. `meta` replaces the `import.meta` of an ES module. */
 type BundleFunction = (require: NodeJS.Require, meta: Pick<ImportMeta, 'url' | 'resolve'>) => void;
 
 const CHECKSUM_BYTES = 4;
 
-/**
- * Loads a bundle, with its V8 code cache if that is valid for this process. The cache file holds the cache key, the
- * CRC-32 of the code, and the code. Without a valid cache, the bundle is compiled from source.
- */
+/** Loads a bundle, using its V8 code cache if valid. The cache file holds the cache key, a CRC-32 and the code. */
 export function compile(path: string): CompiledBundle {
   const cachePath = `${path}.compiled`;
   const program = readFileSync(path);
   const key = cacheKey(program);
-  // A bundle is ASCII, which is read fastest so.
+  // A bundle is ASCII, so it can be decoded as latin1, which is fastest.
   const script = new Script(program.toString('latin1'), { filename: path, cachedData: readCache(cachePath, key) });
   const require = createRequire(path);
   const meta = { url: pathToFileURL(path).href, resolve: (name: string) => pathToFileURL(require.resolve(name)).href };
@@ -43,7 +40,7 @@ export function compile(path: string): CompiledBundle {
     taken: script.cachedDataRejected === false,
     run: () => (script.runInThisContext() as BundleFunction)(require, meta),
     keep() {
-      // The program may have said otherwise by now, and the next start begins with these options.
+      // The program may have changed the V8 flags. Restore the startup flags, which the next start will use.
       limitHeapGrowth();
       disableOptimizer();
       const code = script.createCachedData();

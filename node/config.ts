@@ -1,4 +1,4 @@
-/** Reads a node's configuration: flags count before variables, these before the YAML file, and that before defaults. Remembers where each value comes from. */
+/** Resolves a node's settings and their origins. Precedence: flags, environment variables, YAML file, defaults. */
 import { existsSync, readFileSync } from 'node:fs';
 import { isIPv4, isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
@@ -30,41 +30,36 @@ import { decodeTextFile } from '../protocol/text.js';
 import { resolvePath } from './setting-paths.js';
 import { type ParsedSetting, parseSetting, validateSetting } from './setting-values.js';
 
-/** Fewest segments in the budget of the log: its room is freed segment by segment. */
+/** Minimum number of segments that must fit in `log_budget`, because log space is freed in whole segments. */
 const LOG_SEGMENTS_MIN = 4;
 
-/** Version of the configuration file. */
 const CONFIG_FILE_VERSION = 1;
-/** Addresses that mean "listen on all addresses of this machine". */
 const WILDCARD_HOSTS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 
-/** A checked configuration. `advertise` is '' when others reach the node at its `listen` address. */
+/** A validated node configuration. `advertise` is '' if peers reach the node at its `listen` address. */
 export interface NodeConfig extends SettingValues {
-  /** Descriptor of the pipe to the keeper, which tells the keeper that the node is ready, and the node when the keeper is gone; null without a keeper. */
+  /** Descriptor of the pipe on which the node reports readiness and detects the supervisor's exit; null if none. */
   readonly supervisor_fd: number | null;
 }
 
-/** The configuration, and how it came about. */
 export interface ResolvedConfig {
   readonly config: NodeConfig;
-  /** Where the value of each setting comes from. */
+  /** The source of each setting's value: a flag, an environment variable, the file's path or 'default'. */
   readonly origins: Readonly<Record<SettingName, string>>;
-  /** Environment variables that look like settings but are not, perhaps misspelt. They have no effect. */
+  /** Environment variables that have Concord's prefix but match no setting. They are ignored. */
   readonly unknownVariables: readonly string[];
-  /** Settings that work, but that the operator should change. */
+  /** Warnings about settings that work, but that the operator should change. */
   readonly warnings: readonly string[];
-  /** Only print the configuration, do not start the node. */
+  /** True for `--check`: print the configuration without starting the node. */
   readonly check: boolean;
 }
 
-/** What the configuration depends on besides the command line. */
 export interface HostEnvironment {
   readonly variables: Readonly<Record<string, string | undefined>>;
-  /** Addresses at which other machines may reach this one. */
+  /** IP addresses at which other machines may be able to reach this machine. */
   readonly addresses: readonly string[];
 }
 
-/** The surroundings of this process. */
 export function readHostEnvironment(): HostEnvironment {
   const interfaces = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
   // An address with a scope id is valid only on one network interface, so other machines cannot use it.
@@ -76,12 +71,11 @@ export function readHostEnvironment(): HostEnvironment {
 
 const EMPTY_HOST_ENVIRONMENT: HostEnvironment = { variables: {}, addresses: [] };
 
-/** Like `readTold`, but returns only the configuration. */
 export function readConfig(argv: readonly string[], version: string, host = EMPTY_HOST_ENVIRONMENT): NodeConfig {
   return resolveConfig(argv, version, host).config;
 }
 
-/** Reads the command line, variables, and the file that they may name. `--help` ends the process. @throws ConcordError BAD_CONFIG with all mistakes */
+/** Reads all setting sources. `--help` exits the process. @throws ConcordError BAD_CONFIG, listing every error */
 export function resolveConfig(
   argv: readonly string[],
   version: string,
@@ -120,18 +114,18 @@ export function resolveConfig(
     origins[name] = origin;
   }
   const config = { ...values, supervisor_fd: parseSupervisorFd(flags.get('keeper-fd')) } as NodeConfig;
-  // A rule about several settings names each of them.
+  // A conflict message names each setting involved, so the origins can be derived from its text.
   const addConflict = (text: string) =>
     errors.add(
       text,
       text.split(/\W+/).flatMap((token) => ownValue(origins as Record<string, string>, token) ?? []),
     );
-  // `copies` is the name that releases up to 0.2.0 have for `replicas`.
+  // `copies` is the name of the setting `replicas` in releases up to 0.2.0.
   const replicas = origins.replicas === 'default' ? config.copies : config.replicas;
   if (origins.copies !== 'default' && config.copies !== replicas)
     addConflict(`copies: conflicts with its newer name replicas, which is ${replicas}: remove copies`);
   if (typeof config.listen === 'string' && isAddress(config.listen)) checkExposure(config).forEach(addConflict);
-  // These rules need valid settings.
+  // Conflicts between settings can be checked only if each setting is valid.
   if (errors.isEmpty) findConflicts(config).forEach(addConflict);
   const advertise = errors.isEmpty ? resolveAdvertise(config, addresses) : '';
   if (advertise === null) {
@@ -161,7 +155,7 @@ export function resolveConfig(
   };
 }
 
-/** The output of `--check`: each value, and where it comes from. */
+/** Formats the output of `--check`: each setting with its value and origin. */
 export function formatConfig({ config, origins }: ResolvedConfig): string {
   const rows = ALL_SETTINGS.map(([name]) => ({ name, value: formatSettingValue(config[name]) }));
   const nameWidth = Math.max(...rows.map(({ name }) => name.length));
@@ -177,7 +171,7 @@ function formatSettingValue(value: SettingValues[SettingName]): string {
   return text === '' ? '-' : quoteForPasting(text);
 }
 
-/** The values of the flags as typed, by name; '' for flags without a value. */
+/** Returns the unparsed value of each command-line flag by name; '' for a flag without a value. */
 function readFlags(argv: readonly string[], version: string): ReadonlyMap<string, string> {
   const flags = new Map<string, string>();
   const program = new Command('concord-node')
@@ -248,7 +242,7 @@ interface SettingSources {
   readonly file: string | undefined;
 }
 
-/** The value of a setting with the highest precedence, or what is wrong with it. */
+/** Returns a setting's value (or parse error) from the source with the highest precedence. */
 function lookUpSetting(
   name: SettingName,
   setting: SettingDeclaration,
@@ -263,16 +257,15 @@ function lookUpSetting(
   if (value === undefined || (value === null && setting.default === ''))
     return { value: parseSetting(setting, undefined, ''), origin: 'default' };
   const origin = file ?? '';
-  // The file also accepts the form that flags have and `--check` prints.
+  // The configuration file also accepts the string form that flags use and `--check` prints.
   if (typeof value === 'string' && setting.kind !== 'yes') return { value: parseSetting(setting, value, ''), origin };
   const isMap = setting.kind === 'peers' && typeof value === 'object' && value !== null && !Array.isArray(value);
   return { value: isMap ? new Map(Object.entries(value)) : value, origin };
 }
 
 /**
- * Parses a variable; undefined if it is empty. An env file can leave quotes, a CR or a comment in the value. In a name
- * or a path they are rejected, not removed: release 0.2.0 took them literally, so removing them would select another
- * cluster or directory.
+ * Returns undefined for an empty variable. Quotes, a CR or a comment left by an env file are rejected in a name or
+ * path, not stripped: release 0.2.0 took them literally, so stripping would select another cluster or directory.
  */
 function parseVariable(setting: SettingDeclaration, text: string, variable: string): ParsedSetting {
   const unquoted = unquote(text);
@@ -298,7 +291,7 @@ function readConfigFile(path: string | undefined): Record<string, unknown> {
   throw configError(path, 'the file must contain a YAML map of settings');
 }
 
-/** Collects mistakes by the place where the operator must correct them. */
+/** Collects configuration errors, grouped by where the operator must fix them (file, command line, environment). */
 class ConfigErrors {
   readonly #file: string | undefined;
   readonly #byLocation = new Map<string, string[]>();
@@ -311,7 +304,7 @@ class ConfigErrors {
     return this.#byLocation.size === 0;
   }
 
-  /** `origins`: where the wrong values come from, as in `Told`. */
+  /** `origins` are the sources of the invalid values, as in `ResolvedConfig`. */
   add(text: string, origins: readonly string[] = []): void {
     const locations = origins
       .filter((origin) => origin !== 'default')
@@ -334,7 +327,6 @@ function configError(path: string | undefined, message: string): ConcordError {
   return new ConcordError('BAD_CONFIG', `${path ?? 'command line'}: ${message}`);
 }
 
-/** Settings that contradict each other, though each is valid alone. */
 function findConflicts(config: NodeConfig): string[] {
   const { heartbeat_ms, election_ms, segment_bytes, log_budget, cert, key, ca, insecure } = config;
   const files = [cert, key, ca].filter((path) => path !== '');
@@ -355,7 +347,7 @@ function findConflicts(config: NodeConfig): string[] {
   ];
 }
 
-/** Without certificates anybody may connect, so only the loopback is allowed, unless `insecure` is set. */
+/** Without certificates there is no authentication, so a node may listen only on loopback unless `insecure` is set. */
 function checkExposure({ listen, cert, insecure }: NodeConfig): string[] {
   if (cert || insecure || isLoopback(listen)) return [];
   const remedy =
@@ -365,7 +357,7 @@ function checkExposure({ listen, cert, insecure }: NodeConfig): string[] {
   ];
 }
 
-/** True if a program that reaches /metrics could also list the queues as a client, without a secret. */
+/** True if any process that can reach /metrics could also list the queues as an unauthenticated client. */
 function isOpenToScrapers({ http, listen, cert }: NodeConfig): boolean {
   return http !== '' && cert === '' && (isLoopback(http) || !isLoopback(listen));
 }
@@ -388,12 +380,12 @@ function validatePeers({ peers, join, from, id }: NodeConfig): string | null {
   return null;
 }
 
-/** A node that is not in `peers` joins the cluster through them, so all nodes can have the same configuration. */
+/** Makes a node that is not listed in `peers` join through those peers, so all nodes can share one configuration. */
 function resolvePeersAndJoin({ peers, id, join }: NodeConfig): Pick<NodeConfig, 'peers' | 'join'> {
   return peers.size === 0 || peers.has(id) ? { peers, join } : { peers: new Map(), join: [...peers.values()] };
 }
 
-/** The address at which others reach the node, '' when that is `listen`; null when it cannot be found out. */
+/** Returns the address at which peers reach the node: '' if it equals `listen`, null if it cannot be determined. */
 export function resolveAdvertise(
   { listen, advertise, peers, id }: Pick<NodeConfig, 'listen' | 'advertise' | 'peers' | 'id'>,
   addresses: readonly string[],
@@ -404,7 +396,7 @@ export function resolveAdvertise(
   return peers.get(id) ?? (others.length > 0 ? null : only);
 }
 
-/** The values of `advertise` that reach a node which listens on all addresses, ready to be pasted. */
+/** Returns the possible `advertise` values, quoted for pasting, of a node that listens on all addresses. */
 export function advertiseChoices(listen: string, addresses: readonly string[]): string[] {
   return reachableAddresses(listen, addresses).map((address) => quoteForPasting(address));
 }

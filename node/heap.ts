@@ -1,28 +1,27 @@
 /**
- * Has V8 collect garbage as often as a node can afford. V8 looks at these options whenever it has collected some, so they may be set at any time.
+ * Tunes V8's garbage collector to the node's load. V8 rereads these flags after each collection.
  *
- * How far memory may grow until then: what messages, the log and checkpoints take counts as well. At full load a node that keeps its memory tight collects several
- * times a second, a fifth of a follower's work. One that was allowed more keeps it when it is quiet.
+ * Heap growth between collections also counts the buffers of messages, the log and checkpoints. With little growth
+ * allowed, a fully loaded node collects several times per second (a fifth of a follower's work). With more, the node
+ * keeps the memory while idle.
  *
- * Whether gaps are closed where objects were: in a node with many keys they take half as much as what is in use. But then a node at full load answers a sixth
- * fewer commands.
+ * Compaction removes fragmentation (50 % of live data in a node with many keys), but costs a sixth of peak throughput.
  */
 import { type EventLoopUtilization, performance } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
-/** Time between two looks, ms. */
 const CHECK_INTERVAL_MS = 4000;
-/** A heap is large from this share of the memory budget on, and small again below SMALL_SHARE. */
+/** The heap counts as large above this fraction of the memory budget, until it falls below `SMALL_HEAP_FRACTION`. */
 const LARGE_HEAP_FRACTION = 5 / 8;
 const SMALL_HEAP_FRACTION = 1 / 2;
-/** A node is busy while its thread works more than this share of the time. */
+/** A node counts as busy while its event loop utilization exceeds this fraction. */
 const BUSY_UTILIZATION = 1 / 5;
-/** By how much of what is alive memory may grow, %. */
+/** Allowed heap growth between garbage collections, as a percentage of live data. */
 const HEAP_GROWTH_PERCENT = { idle: 30, busy: 300 } as const;
-/** The greatest heap that may grow so much. */
+/** Only a heap below this size gets the higher growth limit of a busy node. */
 const FAST_GROWTH_BYTES_MAX = 64 << 20;
 
-/** Said before anything is compiled: what V8 has kept of a program holds for the same options only (compiled.ts). */
+/** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */
 export function limitHeapGrowth(): void {
   setFlagsFromString(growthFlag(HEAP_GROWTH_PERCENT.idle));
 }

@@ -1,12 +1,12 @@
 /** Explains why the native binary of lmdb cannot be loaded. */
 
-/** The newest symbol versions that the Linux binaries of lmdb import. A unit test compares them with the binaries. */
+/** The newest symbol versions that lmdb's Linux binaries import. A unit test compares them with the binaries. */
 export const GLIBC_MIN = '2.34';
 export const GLIBCXX_MIN = '3.4.29';
 
 const REMEDY = 'Use Debian 12, Ubuntu 22.04, RHEL 9 or newer, or the container image.';
 
-/** Returns null if the error has another cause. */
+/** Returns null if the error was not caused by loading lmdb's native binary. */
 export function explainNativeError(error: unknown, platform = `${process.platform}-${process.arch}`): string | null {
   const { code, message = '' } = Object(error) as { code?: string; message?: string };
   const [cause] = message.split('\n');

@@ -1,4 +1,4 @@
-/** The options of a node, and what it reports to the program that runs it. */
+/** The options of a node, and its callbacks to the program that runs it. */
 import type { CacheSettings } from './cache/node-cache.js';
 import type { StorageBudgets } from './checkpoints/checkpoints.js';
 import type { FaultInjection } from './faults/injection.js';
@@ -9,21 +9,20 @@ import type { RaftSettings } from './raft/types.js';
 import type { MachineLimits } from './services/machines.js';
 import type { Identity } from './storage/identity.js';
 
-/** The options of a node. */
 export interface NodeOptions extends NetworkOptions, PlacementSettings {
-  /** Absolute path of the data folder. */
+  /** Absolute path of the data directory. */
   readonly data: string;
-  /** The failure domain of this node. Default, also for '': none. */
+  /** The failure domain of this node. Undefined or '' means none. */
   readonly zone?: string;
-  /** Interval between comparisons of each Raft group's replicas, ms. Default, also for 0: only on demand. */
+  /** Interval between comparisons of each Raft group's replicas. Undefined or 0: compare only on demand. */
   readonly compare_ms?: number;
   readonly raft: RaftSettings;
   readonly version: string;
   readonly pid: number;
   readonly budgets: StorageBudgets;
-  /** Maximum number of queues that have metrics by name. Default: 100. */
+  /** Maximum number of queues that get per-queue metrics. Default: 100. */
   readonly queue_metrics?: number;
-  /** If true, /metrics shows the metrics that have a queue's name. Default: false. */
+  /** If true, /metrics includes the metrics that are labelled with a queue's name. Default: false. */
   readonly public_queue_metrics?: boolean;
   /** Default: CACHE_SETTINGS. */
   readonly cache?: CacheSettings;
@@ -31,18 +30,16 @@ export interface NodeOptions extends NetworkOptions, PlacementSettings {
   readonly files?: FileSettings;
   /** Lower limits for the state machines, for tests. All members must have the same limits. */
   readonly limits?: MachineLimits;
-  /** Only for a node that accepts fault injection. */
+  /** Set only if fault injection is enabled on this node. */
   readonly faults?: FaultInjection;
 }
 
-/** What a node reports to the program that runs it. */
 export interface NodeHandlers {
-  /** An event worth a line in the log. */
+  /** Writes an event to the node's log output. */
   event(event: string, fields: Readonly<Record<string, unknown>>): void;
-  /** Writes a changed identity to disk. The node goes on after `done`. */
+  /** Persists the node's changed identity. The node waits for `done`. */
   saveIdentity(identity: Identity, done: () => void): void;
-  /** All checkpoints have been read. */
   onStateLoaded(): void;
-  /** The node has stopped because of an error. */
+  /** Called after the node has stopped because of an error. */
   fatal(error: Error): void;
 }

@@ -1,4 +1,4 @@
-/** The main loop of a node: starts and stops its subsystems, routes their input, and runs them in turns (turn.ts). */
+/** A Concord node: starts and stops its subsystems, routes their input, and drives them in each loop iteration. */
 import type { CloseReason, Connection } from '../protocol/connection.js';
 import { ConcordError } from '../protocol/errors.js';
 import type { Message } from '../protocol/messages.js';
@@ -22,11 +22,10 @@ import { Subsystems } from './subsystems.js';
 import type { MainLoopHandlers } from './turn.js';
 import type { Environment } from './world/world.js';
 
-/** How long a stopping node tries to hand its leaderships over, ms. */
 const LEADERSHIP_TRANSFER_MS_MAX = 2000;
 /**
- * A stopping node refuses cache writes until none has arrived for `QUIET_MS`, but for at most `HEARD_MS_MAX`. If it closed its connections earlier, the clients
- * would not know whether the writes on their way were done.
+ * A stopping node rejects cache writes until none has arrived for `WRITE_IDLE_MS`, for at most `WRITE_DRAIN_MS_MAX`. If
+ * it closed its connections earlier, clients would not learn the outcome of their in-flight writes.
  */
 const WRITE_IDLE_MS = 50;
 const WRITE_DRAIN_MS_MAX = 500;
@@ -41,13 +40,12 @@ export class Node {
   readonly #subsystems: Subsystems;
   readonly #requestContext: RequestHandlers;
   #unflushed: Connection[] = [];
-  /** True during the end of a turn: messages are then collected and sent together. */
+  /** True while the end of a loop iteration runs. Outgoing messages are then buffered and flushed together. */
   #isEndingIteration = false;
-  /** The next deadline of the groups, monotonic ms. */
+  /** The next deadline of the Raft groups, in monotonic ms. */
   #deadline = Number.POSITIVE_INFINITY;
   #isBootstrapped = false;
   #isStopping = false;
-  /** When a client last sent a cache write, monotonic ms. */
   #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
 
   constructor(env: Environment, options: NodeOptions, recovered: RecoveredStorage, handlers: NodeHandlers) {
@@ -78,7 +76,7 @@ export class Node {
     };
   }
 
-  /** Starts the node. `done` gets the address on which it listens, or the error of the port. */
+  /** Starts the node. `done` receives the listening address, or the error from opening the port. */
   start(done: (error: Error | null, address: string) => void): void {
     const { stateStorage, network, handlers } = this.#subsystems;
     stateStorage.load(() => handlers.onStateLoaded());
@@ -90,9 +88,10 @@ export class Node {
     });
   }
 
-  /** Stops cleanly: hands leaderships over, answers what it can, and closes everything. */
+  /** Stops gracefully: transfers leaderships, responds to the requests that it can, and closes all resources. */
   stop(done: () => void): void {
-    // First gives back its cache lines, so that others need not wait until its session ends. That may need its vote, so it keeps serving meanwhile.
+    // Relinquish the cache lines first, so that other caches need not wait for this cache's session to expire. That may
+    // need this node's vote, so the node keeps serving until the cache is closed.
     this.cache.close(() => this.#drain(done));
   }
 
@@ -114,7 +113,7 @@ export class Node {
     poll();
   }
 
-  /** Stops at once, without finishing anything, and closes everything. */
+  /** Stops immediately and closes all resources, without finishing pending work. */
   halt(done: () => void): void {
     this.#subsystems.isHalted = true;
     this.#subsystems.loop.stop();
@@ -122,7 +121,7 @@ export class Node {
     this.#closeResources(done);
   }
 
-  // --- what arrives -----------------------------------------------------------------------------------------------------------------
+  // --- input
 
   #onBootstrapped(): void {
     const { network, handlers, wake } = this.#subsystems;
@@ -160,7 +159,7 @@ export class Node {
 
   #onPeerMessage(peer: string, message: Message): void {
     const { isHalted, diskGuard, layout, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
-    // A member introduces itself first, and that bootstraps this node.
+    // A member's first message is its introduction, which bootstraps this node.
     if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message.kind)) return;
     if (isCachePeerMessage(message)) this.cache.onPeerMessage(peer, message);
     else if (message.kind === 'room' || message.kind === 'behind') layout.requestCheck();
@@ -173,7 +172,7 @@ export class Node {
 
   #routeToReplicas(peer: string, message: Message): void {
     const { status, stateStorage, network, now, fatal } = this.#subsystems;
-    // The leader's status shows the progress of the other members.
+    // A leader's status includes the replication progress of its followers.
     if (message.kind === 'append_reply') status.markChanged();
     try {
       if (!stateStorage.receive(peer, message) && !this.integrity.receive(peer, message))
@@ -187,9 +186,9 @@ export class Node {
   }
 
   #onClientMessage(client: ClientConnection, message: Message): void {
-    // A pong is not a request, and gets no answer.
+    // A pong is not a request, so it gets no response.
     if (message.kind === 'pong' || this.#subsystems.isHalted) return;
-    // Clients send all other requests again to another node.
+    // Only cache writes delay a shutdown, because clients retry all other requests on another node.
     if (message.kind === 'cache_write') this.#lastCacheWriteAt = this.#subsystems.now();
     serveRequest(this.#requestContext, client, message);
     if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
@@ -210,7 +209,7 @@ export class Node {
     return new ConcordError('NO_LEADER', `${id} is loading the cluster state from a snapshot`);
   }
 
-  // Other nodes have the same files. One that catches up after its start answers late: a file takes several answers.
+  // A node that is catching up responds slowly to each request for a file, so clients should use another node's copy.
   #filesNotReadyError(): ConcordError | null {
     const error = this.#notReadyError();
     if (error !== null) return error;
@@ -225,14 +224,14 @@ export class Node {
     for (const replica of this.groups.replicas()) replica.detach(client);
   }
 
-  // --- the turn -----------------------------------------------------------------------------------------------------------------------
+  // --- loop iteration
 
   #tick(now: number): void {
-    // On a full disk it could not record a vote for itself, so it does not become a candidate.
+    // With a full disk, the node could not persist a vote for itself, so it must not start an election.
     if (this.#isBootstrapped && !this.#subsystems.diskGuard.isFull) this.groups.multiRaft.tick(now);
   }
 
-  // Applying entries reads rows of the state store. A damaged row stops the node, and its next start repairs the data (startup/restarts.ts).
+  // Applying entries reads the state store. A corrupt row stops the node, and the next start repairs the data.
   #endIterationOrFail(now: number, responsesOnly: boolean): number {
     try {
       return this.#endIteration(now, responsesOnly);
@@ -257,7 +256,7 @@ export class Node {
     return Math.max(Math.min(this.#deadline, status.deadline()), diskGuard.earliestWakeTime(now));
   }
 
-  // Sends messages and writes entries first, so that other nodes and the disk work while this node applies committed entries.
+  // Send messages and write entries first, so that peers and the disk work while this node applies committed entries.
   #advance(now: number): number {
     const { network, layout, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
     const { clocks, gossip } = network.members;
@@ -310,24 +309,23 @@ export class Node {
     for (const connection of connections) connection.flush();
   }
 
-  // --- what it says of itself -----------------------------------------------------------------------------------------------------------
+  // --- status
 
-  /** The state of the node as it is now: for whoever watches it, also from outside in the simulator. */
   state(): NodeState {
     return buildNodeState(this.#subsystems);
   }
 
-  /** Reports an exception in code outside of the node that reads its state, such as a metrics scrape. */
+  /** Reports an exception thrown by external code that reads the node's state, such as a metrics scrape. */
   reportException(source: string, error: unknown): void {
     this.integrity.reportException(source, error);
   }
 
-  /** Why programs should not use this node yet, and no other node be stopped; null when it is ready. A missing leader is no reason: the remaining nodes stay ready. */
+  /** Returns why clients should avoid this node and no peer should stop yet, or null. A missing leader is no reason. */
   notReadyReason(): string | null {
     return this.#notReadyError()?.message ?? catchUpStatus(this.#subsystems);
   }
 
-  // --- ends ---------------------------------------------------------------------------------------------------------------------------------
+  // --- shutdown
 
   #close(done: () => void): void {
     this.#endIteration(this.#subsystems.now());

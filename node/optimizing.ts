@@ -1,21 +1,19 @@
 /**
- * Has V8 optimize code only once a node has worked for a while. What a start runs is hot for a moment and then never again, but V8 cannot know, and optimizing
- * it took more processor time than the start. V8 looks at the option whenever a function may have become hot, so it may be set at any time.
+ * Delays V8's optimizing compiler until startup is over. Startup code is hot only briefly, and optimizing it cost more
+ * CPU time than the startup itself. V8 rereads the flag whenever a function may have become hot.
  */
 import { performance } from 'node:perf_hooks';
 import { setFlagsFromString } from 'node:v8';
 
-/** Time between two looks, ms. */
 const POLL_INTERVAL_MS = 250;
-/** What is still hot after this much work, ms, is what the node does all the time. */
+/** Startup counts as finished once the event loop has been active for this long. */
 const STARTUP_ACTIVE_MS = 800;
 
-/** Say it before anything is compiled: what V8 has kept of a program holds for the same options only (compiled.ts). */
+/** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */
 export function disableOptimizer(): void {
   setFlagsFromString('--no-opt');
 }
 
-/** Looks until the start is over. */
 export function optimizeAfterStart(): void {
   transferDummyBuffer();
   const timer = setInterval(() => {
@@ -26,8 +24,8 @@ export function optimizeAfterStart(): void {
 }
 
 /**
- * V8 takes it that no memory is ever given to another thread, until some is. Then it throws away all code that reads or writes Buffers, a hundred functions that
- * had just been optimized for a node under load. The first checkpoint gives memory to its thread, so a node does it once before anything is optimized.
+ * On the first transfer of an ArrayBuffer, V8 deoptimizes all code that accesses Buffers (about 100 functions under
+ * load). The first checkpoint would cause that, so the node does one transfer before any code is optimized.
  */
 function transferDummyBuffer(): void {
   const buffer = new ArrayBuffer(1);

@@ -1,4 +1,4 @@
-/** The main program of a node's process. What only some nodes need is imported when they need it: every start would wait for it. */
+/** The main program of a node process. Modules that only some nodes need are imported lazily, for a fast start. */
 import { readFileSync, writeSync } from 'node:fs';
 import { createServer, Socket } from 'node:net';
 import { parseAddress } from '../protocol/address.js';
@@ -20,13 +20,13 @@ import { NodeRunner, type NodeRunnerHandlers } from './startup/restarts.js';
 import { type BootstrappedIdentity, checkSecondCluster, watchForFormerCluster } from './startup/second-cluster.js';
 import { createRealEnvironment } from './world-real.js';
 
-/** Longest duration of a clean stop, ms. Then the process ends anyway, before the keeper would kill it. */
+/** Time limit of a graceful shutdown. The process then exits anyway, before the supervisor would kill it. */
 const SHUTDOWN_TIMEOUT_MS = 4500;
-/** Exit code for wrong settings or lost data, which no restart can fix: systemd does not start the node again. */
+/** Exit code for invalid settings or lost data, which a restart cannot fix. systemd does not restart the node. */
 const EXIT_BAD_CONFIG = 2;
-/** Exit code of a node that was removed from its cluster: systemd does not start it again then. */
+/** Exit code of a node that was removed from its cluster. systemd does not restart the node. */
 const EXIT_REMOVED = 3;
-/** Size of the log's cache, as a share of the memory budget. It comes in addition to the budget. */
+/** Size of the Raft log cache as a fraction of the memory budget. The cache is not counted in that budget. */
 const LOG_CACHE_FRACTION = 1 / 8;
 
 const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
@@ -39,7 +39,7 @@ async function main(args: readonly string[]): Promise<void> {
   try {
     resolved = resolveConfig(args, version, readHostEnvironment());
     credentials = await readCertificates(resolved.config);
-    // Before the log is opened, which would create the data directory. With `rejoin`, the cluster is asked first.
+    // Check before opening the log file, which creates the data directory. With `rejoin`, query the cluster first.
     if (!resolved.check && !resolved.config.rejoin) checkBootstrap(resolved);
     if (resolved.check) validateLogDestination(resolved.config.log_file, resolved.config.data);
     else checkSecondCluster(resolved.config);
@@ -72,9 +72,9 @@ async function main(args: readonly string[]): Promise<void> {
   let node: NodeRunner | null = null;
 
   const fail = (cause: Error): void => {
-    // The keeper of a local cluster has its own procedure for a node that lost its data.
+    // The supervisor of a local cluster has its own procedure for a node that lost its data.
     const error = supervisor === null ? explainLostData(cause, config) : cause;
-    // Somebody removed the node on purpose, so this is no error.
+    // An operator removed the node deliberately, so the removal is not logged as an error.
     if (error instanceof ConcordError && error.code === 'REMOVED') log.event('removed', { reason: error.message });
     else log.error(error, 'fatal error');
     log.flush();
@@ -85,7 +85,7 @@ async function main(args: readonly string[]): Promise<void> {
     process.exit(exitCodeOf(error));
   };
   process.on('uncaughtException', fail);
-  // Standard error may be a file on a full disk. That is no reason to end.
+  // Ignore write errors on stderr: it may be a file on a full disk, which must not stop the node.
   process.stderr.on('error', () => {});
 
   const stop = (reason: string): void => {
@@ -105,7 +105,7 @@ async function main(args: readonly string[]): Promise<void> {
     isStopping = true;
   };
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const) process.on(signal, () => stopOnce(signal));
-  // Sent when a terminal is closed, or by programs that rotate logs: the node goes on.
+  // Closed terminals and log rotation tools send these signals. They must not stop the node.
   for (const signal of ['SIGHUP', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});
   supervisor?.onClose(() => stopOnce('the supervisor exited'));
 
@@ -141,7 +141,7 @@ async function main(args: readonly string[]): Promise<void> {
       },
       onInvalid: (error) => log.event('certificate not taken', { error: error.message }),
     });
-    // Lets a person who has renewed the certificates have them used at once.
+    // SIGHUP lets an operator load renewed certificates immediately.
     process.on('SIGHUP', () => void certificate.reload());
     return { network, certificate };
   };
@@ -150,7 +150,7 @@ async function main(args: readonly string[]): Promise<void> {
       fail(directoryInUseError(config.data));
       return;
     }
-    // Starts before the node, so that it can report while old data is being read. When its port is taken, the node works without it.
+    // Start the HTTP server first, so it can report while the node loads its data. If it fails, the node still runs.
     if (config.http !== '') {
       const { serveHttp } = await import('./observe/http.js');
       serveHttp(config.http, () => (isStopping ? null : (node?.node ?? null))).on('error', (error) => {
@@ -168,7 +168,7 @@ async function main(args: readonly string[]): Promise<void> {
       checkBootstrap({ ...resolved, config });
     }
     let membership: BootstrappedIdentity | undefined;
-    // A restore is meant to replace a cluster whose nodes may still run.
+    // A restore skips the check for a former cluster, because it deliberately replaces one that may still be running.
     if (supervisor === null && config.from === '' && wouldBootstrap(config))
       env = watchForFormerCluster(env, config, () => membership, fail);
     const nodeOptions = { ...options, id: config.id, members: config.peers, join: config.join };
@@ -216,7 +216,7 @@ async function main(args: readonly string[]): Promise<void> {
       start();
     } else if (config.join.length === 0) start();
     else {
-      // Check the port before joining: the cluster will connect to it, even if another program listens there.
+      // Check the port before joining, because the cluster will connect to it even if another process listens there.
       const listenError = await probePort(config.listen);
       if (listenError !== null) throw portError(config.listen, listenError);
       const { join } = await import('./startup/join.js');
@@ -227,7 +227,6 @@ async function main(args: readonly string[]): Promise<void> {
   lockDirectory(config.data, 'node').then(onLockResult).catch(fail);
 }
 
-/** The line of `--check` about a valid certificate. */
 function describeCertificate(credentials: Credentials): string {
   return `\nThe certificate is valid for ${credentials.name}, as server and client, and expires on ${formatExpiryDate(credentials)}.\n`;
 }
@@ -236,12 +235,12 @@ function formatExpiryDate({ expires_at }: Credentials): string {
   return new Date(expires_at).toISOString().slice(0, 10);
 }
 
-/** Bytes of the log to keep in memory. Other entries are read from disk when needed. */
+/** Returns how many bytes of the Raft log to cache in memory. Other entries are read from disk on demand. */
 function logCacheBytesFor(memory_budget: number): number {
   return Math.min(DEFAULT_RAFT_SETTINGS.log_cache_bytes_max, Math.floor(memory_budget * LOG_CACHE_FRACTION));
 }
 
-/** The pipe to the keeper. The node writes lines of JSON; when the pipe closes, the keeper is gone. */
+/** The pipe to the supervisor. The node writes JSON lines to it, and it closes when the supervisor exits. */
 class SupervisorPipe {
   readonly #fd: number;
   readonly #socket: Socket;
@@ -253,12 +252,12 @@ class SupervisorPipe {
     this.#socket.resume();
   }
 
-  /** Writes synchronously, because the process may end right after. */
+  /** Writes synchronously, because the process may exit immediately afterwards. */
   send(message: unknown): void {
     try {
       writeSync(this.#fd, `${JSON.stringify(message)}\n`);
     } catch {
-      // The keeper is gone or does not read. When it is gone, `onEnd` stops the node.
+      // The supervisor has exited or is not reading. If it has exited, the `onClose` callback stops the node.
     }
   }
 
@@ -272,7 +271,7 @@ function directoryInUseError(directory: string): Error {
   return new ConcordError('START_FAILED', `${directory} is in use by another concord-node process: ${advice}`);
 }
 
-/** Resolves to null when the port is free, else to the error. */
+/** Resolves to null if the port is free, otherwise to the error from listening on it. */
 function probePort(address: string): Promise<Error | null> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());

@@ -1,4 +1,4 @@
-/** Turns the path settings of a node into absolute paths. */
+/** Resolves the path settings of a node to absolute paths. */
 import { existsSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { findStrayPathText, quoteForPasting } from '../protocol/setting-text.js';
@@ -9,15 +9,15 @@ const STANDARD_OUTPUT_NAMES: ReadonlySet<string> = new Set([LOG_TO_STDOUT, '-', 
 /** Settings that release 0.2.0 resolved against the working directory, even if they came from a file. */
 const LEGACY_PATH_SETTINGS: ReadonlySet<SettingName> = new Set(['data', 'cert', 'key', 'ca', 'from']);
 
-/** A data directory with one of these entries holds a node. */
+/** A data directory that contains any of these entries holds a node's data. */
 const NODE_DATA_ENTRIES = ['identity.json', 'log'];
 
 export type ResolvedPath = { readonly path: string; readonly warning?: string } | { readonly error: string };
 
-/** `file` is the settings file that contains the path; undefined for a flag or a variable. */
+/** `file` is the configuration file that contains the path; undefined for a flag or an environment variable. */
 export function resolvePath(name: SettingName, path: string, file: string | undefined): ResolvedPath {
   if (name === 'log_file' && STANDARD_OUTPUT_NAMES.has(path)) return { path: LOG_TO_STDOUT };
-  // Standard input.
+  // The path `-` means standard input.
   if (name === 'from' && path === '-') return { path };
   const fromCwd = resolve(path);
   const strayTextProblem = findStrayPathText(path);

@@ -1,4 +1,4 @@
-/** Parses and checks the value of a setting. */
+/** Parses and validates the value of a setting. */
 
 import { isAddress } from '../protocol/address.js';
 import { LIMITS } from '../protocol/limits.js';
@@ -8,7 +8,7 @@ import { ZONE_PATTERN, ZONE_RULE } from '../protocol/replication.js';
 import { NODE_ID_PATTERN, NODE_ID_RULE } from '../protocol/services/cluster.js';
 import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../protocol/settings.js';
 
-/** A parsed value that is not checked yet, or an error that says how it must be written. */
+/** A parsed but not yet validated setting value, or an Error that describes the expected syntax. */
 export type ParsedSetting = unknown;
 
 const CLUSTER_NAME = /^[^#\p{Cc}]{1,64}$/u;
@@ -22,7 +22,7 @@ const BOOLEAN_VALUES: Readonly<Record<string, boolean>> = {
   0: false,
 };
 
-/** Parses a word from the command line or a variable; undefined gives the default. `source` names the origin in error messages. */
+/** Parses a flag or variable value; undefined selects the default. `source` names the origin in error messages. */
 export function parseSetting(setting: SettingDeclaration, input: string | undefined, source: string): ParsedSetting {
   const text = input ?? (setting.default === undefined ? undefined : String(setting.default));
   if (text === undefined) return undefined;
@@ -53,11 +53,10 @@ export function parseSetting(setting: SettingDeclaration, input: string | undefi
   }
 }
 
-/** What is wrong with a value, or null. A mistake in a part of the value begins with the name of that part: `.n2: ...`. */
+/** Returns an error message, or null if the value is valid. An error in a map entry starts with its key: `.n2: ...`. */
 export function validateSetting(setting: SettingDeclaration, value: unknown): string | null {
   const { kind, min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
   if (value === undefined) return 'is required';
-  // An empty value is allowed where the default is empty.
   if (value === '' && setting.default === '') return null;
   switch (kind) {
     case 'number':

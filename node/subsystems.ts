@@ -46,13 +46,12 @@ import { MainLoop, type MainLoopHandlers } from './turn.js';
 import { rowsAfter, type StateStore } from './world/state-store.js';
 import type { Environment } from './world/world.js';
 
-/** Members that understand entries of this version also understand the messages by which a node stops. */
+/** The first entry version whose members also understand the cache shutdown messages `stopping` and `needed`. */
 const CACHE_SHUTDOWN_VERSION = 3;
 const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
-/** Maximum time that an admin request waits until this node has applied what was committed before it, ms. */
+/** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
 
-/** The network events that the main loop (node.ts) handles. */
 export type NetworkInput = Pick<
   NetworkHandlers,
   | 'onBootstrapped'
@@ -66,8 +65,8 @@ export type NetworkInput = Pick<
 >;
 
 /**
- * Many subsystems take this object as their host, and declare the members that they use. A subsystem reaches one that
- * is created later only through a function, and must not call that function from its constructor.
+ * Many subsystems take this object as their host, and declare the members that they use. A subsystem can reach one that
+ * is created later only through a function, which it must not call from its constructor.
  */
 export class Subsystems {
   readonly env: Environment;
@@ -97,7 +96,7 @@ export class Subsystems {
   readonly layout: PlacementManager;
   readonly redirects: Redirects;
   readonly metrics: MetricsRegistry;
-  /** True once the node has stopped. It then ignores all input. */
+  /** True once the node has stopped. The node then ignores all input. */
   isHalted = false;
 
   constructor(
@@ -158,7 +157,7 @@ export class Subsystems {
     this.integrity.reportException(source, error);
   readonly #isLowOnSpace = (): boolean => this.log.spaceStatus() !== 'ok' || this.#store.isDiskFull;
 
-  /** Most heartbeat responses and completed disk writes commit nothing, and need no loop iteration. */
+  /** Most heartbeat responses and completed disk writes commit nothing, so they need no loop iteration. */
   readonly wakeIfBusy = (): void => {
     if (this.groups.isBusy) this.loop.wake();
   };
@@ -288,7 +287,7 @@ export class Subsystems {
       ring: (name) => buildRingReport(groups.clusterMap, name),
       handleCache: (command, argument, deadline_ms, done) =>
         this.cache.runAdminRequest(command, argument, deadline_ms, done),
-      // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
+      // Wait until earlier file commits are applied on this node. Without a leader, the request uses the local state.
       handleFiles: (command, argument, done) =>
         groups.coordination.confirmRead(now() + READ_INDEX_WAIT_MS_MAX, () =>
           this.files.admin.runAdminRequest(command, argument, done),

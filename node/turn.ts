@@ -1,35 +1,34 @@
 /**
- * A node works in turns. Input is processed as it arrives; once no more input waits, the end of the turn sends all messages and writes all entries together. When
- * there are only answers to send, as in most turns of a busy cache, a short end is enough.
- * When a timer fires, the node first reads its sockets: after a stall of the event loop, expired timers run before the heartbeats that have already arrived.
+ * The main loop of a node. Input is processed as it arrives. When no more is waiting, the iteration ends by sending all
+ * messages and writing all entries together. If there are only responses to send (typical of a busy cache), a shorter
+ * ending suffices. When a timer fires, the node reads its sockets first: after an event loop stall, expired timers
+ * would otherwise run before heartbeats that have already arrived.
  */
 import type { Scheduler, Timer } from '../protocol/env.js';
 import { DurationHistogram } from '../protocol/histogram.js';
 
-/** What a node does in a turn. */
 export interface MainLoopHandlers {
-  /** A deadline has passed, and no input waits. */
+  /** Called when a deadline has passed and no input is waiting. */
   tick(now: number): void;
-  /** Ends the turn: sends answers, and unless `answersOnly` everything else. Returns the next deadline, monotonic ms. */
+  /** Sends responses and, unless `responsesOnly`, all other output. Returns the next deadline in monotonic ms. */
   endIteration(now: number, responsesOnly: boolean): number;
 }
 
-/** A timer is about to fire when it is due within this time, ms. */
+/** A timer that is due within this time counts as about to fire. */
 const TIMER_IMMINENT_MS = 10;
 
 export class MainLoop {
-  /** Durations of turns, from the first input to the end. */
+  /** Durations of loop iterations, from the first input to the end of the output. */
   readonly durations = new DurationHistogram();
   readonly #scheduler: Scheduler;
   readonly #handlers: MainLoopHandlers;
   #isEndScheduled = false;
   #responsesOnly = true;
-  /** When the current turn began, monotonic ms. */
   #startedAt = 0;
   #isStopped = false;
   #timer: Timer | null = null;
   #timerDueAt = Number.POSITIVE_INFINITY;
-  /** The deadline that the last turn told, monotonic ms. */
+  /** The deadline that the last loop iteration returned, in monotonic ms. */
   #deadline = Number.POSITIVE_INFINITY;
 
   constructor(scheduler: Scheduler, handlers: MainLoopHandlers) {
@@ -37,13 +36,12 @@ export class MainLoop {
     this.#handlers = handlers;
   }
 
-  /** Called after each input: the turn will end soon. Several calls lead to one end. */
+  /** Schedules the end of the loop iteration. Called after each input; repeated calls are coalesced. */
   wake(): void {
     this.#responsesOnly = false;
     this.wakeForResponses();
   }
 
-  /** Like `wake`, when there are only answers to send. */
   wakeForResponses(): void {
     if (this.#isEndScheduled || this.#isStopped) return;
     this.#isEndScheduled = true;
@@ -66,8 +64,8 @@ export class MainLoop {
     this.durations.recordMs(this.#scheduler.now() - startedAt);
   }
 
-  // Most deadlines move later, with every heartbeat. So the old timer stays, because a new one in each turn would cost more. Only one that is about to wake
-  // the process in vain is set anew.
+  // Most deadlines move later with every heartbeat, and resetting the timer in each iteration is expensive. So an early
+  // timer is kept, unless it is about to wake the process needlessly.
   #armTimer(deadline: number): void {
     this.#deadline = deadline;
     const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < this.#scheduler.now() + TIMER_IMMINENT_MS;

@@ -1,4 +1,4 @@
-/** The real world: time, sockets and randomness of this machine (protocol/tcp.ts), its file system and its state stores. */
+/** The production environment of a node: this machine's clocks, sockets, randomness, files and state stores. */
 
 import type { Network } from '../protocol/env.js';
 import { realEnv } from '../protocol/tcp.js';
@@ -7,7 +7,7 @@ import { createProcessProbe } from './world/process.js';
 import { realFileSystem } from './world/real-files.js';
 import type { Environment, NodeCertificate } from './world/world.js';
 
-/** What a node in a process of its own is handed. `certified`: where it has a certificate to show. */
+/** `tls` is set if the node has a certificate. */
 export function createRealEnvironment(
   tls: { network: Network; certificate: NodeCertificate } | null = null,
 ): Environment {

@@ -1,6 +1,6 @@
 /**
- * The validator's fast path: walks over the MessagePack bytes of an argument without decoding or allocating. It
- * does not evaluate every kind of field, so "not accepted" means that the slow path must decide.
+ * The validator's fast path: scans the MessagePack bytes of an argument without decoding or allocating. It does not
+ * evaluate every kind of field, so a false result only means that the slow path must decide.
  */
 import type { Field } from './fields.js';
 import { ignoreFieldError, MsgpackReader } from './reader.js';
@@ -34,7 +34,7 @@ function compileScanner({ shape, bound, hasExtraRules }: Field<unknown>): ValueS
     case 'flag':
       return () => skipTag('flag');
     case 'text':
-      // A UTF-16 unit takes one to three bytes.
+      // A UTF-16 code unit takes one to three bytes in UTF-8.
       return sizedScanner('text', Math.max(0, 3 * (range?.min ?? 0) - 2), Math.min(shape.max, range?.max ?? shape.max));
     case 'bytes': {
       const min = bound?.kind === 'value' && bound.decoded_max > 0 ? bound.decoded_max + 1 : shape.min;

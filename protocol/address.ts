@@ -1,6 +1,6 @@
-/** Where a node listens, as people write it. */
+/** Parses and formats network addresses: "host:port", or "[::1]:port" for IPv6. */
 
-/** Parts of "host:port" or "[::1]:port". @throws Error when it is none */
+/** @throws Error if `address` is not of the form "host:port" or "[::1]:port" */
 export function parseAddress(address: string): { host: string; port: number } {
   const match = /^(?:\[([^\]]+)\]|([^:[\]\s/?#@]+)):(\d{1,5})$/.exec(address);
   const host = match?.[1] ?? match?.[2];
@@ -10,12 +10,10 @@ export function parseAddress(address: string): { host: string; port: number } {
   return { host, port };
 }
 
-/** "host:port", with brackets around an IPv6 host. */
 export function formatAddress(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** True for "host:port" or "[::1]:port". */
 export function isAddress(text: string): boolean {
   try {
     parseAddress(text);

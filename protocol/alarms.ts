@@ -1,39 +1,36 @@
 /**
- * Many deadlines in one heap behind a single timer of the scheduler: to set an alarm costs no timer and no closure. Messages that have arrived by
- * the time of an alarm are read before it rings.
+ * Runs many timers from one heap and a single scheduler timer, so that setting a timer allocates nothing. Messages that
+ * have arrived by a timer's deadline are read before the timer fires.
  */
 import { gracePeriodMs } from './deadline.js';
 import type { Scheduler, Timer } from './env.js';
 
-/** Something that rings once. Only `Alarms` changes its fields. */
+/** A one-shot timer. Only `TimerHeap` changes its fields. */
 export interface HeapTimer {
-  /** When it rings, in the scheduler's milliseconds. */
+  /** The deadline, in ms on the scheduler's clock. */
   at_ms: number;
-  /** Its place in the heap; `UNSET` while it is not set. */
+  /** The timer's position in the heap, or `UNSET_SLOT` while the timer is not set. */
   slot: number;
-  /** false: the alarm ends the wait for an answer. When it rings late, the answer gets a little more time first. */
+  /** False for a response timeout: if such a timer is late, it first gives the response a grace period. */
   skipsGrace: boolean;
   fire(): void;
 }
 
-/** The slot of an alarm that is not set. */
 export const UNSET_SLOT = -1;
 
-/** An alarm that does one thing each time it rings. */
 export class CallbackTimer implements HeapTimer {
   at_ms = 0;
   slot = UNSET_SLOT;
   skipsGrace: boolean;
   readonly fire: () => void;
 
-  /** `final`: as in `Alarm`. */
   constructor(fire: () => void, skipsGrace = true) {
     this.fire = fire;
     this.skipsGrace = skipsGrace;
   }
 }
 
-/** A binary heap of alarms, the earliest on top. Its users bound its size, as they bound their calls, links and sessions. */
+/** A binary min-heap of timers. Its size is bounded because callers limit their calls, links and sessions. */
 export class TimerHeap {
   readonly #scheduler: Scheduler;
   readonly #heap: HeapTimer[] = [];
@@ -45,16 +42,16 @@ export class TimerHeap {
     this.#scheduler = scheduler;
   }
 
-  /** Monotonic milliseconds. */
+  /** Monotonic time in ms. */
   now(): number {
     return this.#scheduler.now();
   }
 
-  /** Sets `alarm` to ring `delay_ms` from now, or a moment later; moves it when it is set already. `now_ms`: the present time, if the caller knows it. */
+  /** Sets or moves `timer` to fire in `delay_ms` or slightly later. `now_ms` saves a clock reading. */
   set(timer: HeapTimer, delay_ms: number, now_ms = this.#scheduler.now()): void {
     if (this.#isStopped) return;
     this.clear(timer);
-    // Never at this very instant: a sweep has to come to its end even when an alarm sets itself again.
+    // The delay is never 0, so that the loop over due timers ends even if a timer sets itself again.
     timer.at_ms = now_ms + Math.max(delay_ms, 0.001);
     timer.slot = this.#heap.length;
     this.#heap.push(timer);
@@ -62,13 +59,12 @@ export class TimerHeap {
     if (timer.at_ms < this.#wakeup_at_ms) this.#scheduleWakeup(timer.at_ms);
   }
 
-  /** Sets `alarm` to ring after one `interval_ms`, give or take half of it: at the same moment as all others of that interval, so that a process at rest wakes once for them. */
+  /** Fires `timer` at a multiple of `interval_ms`, 0.5 to 1.5 intervals away, so an idle process wakes less. */
   setAligned(timer: HeapTimer, interval_ms: number): void {
     const now_ms = this.#scheduler.now();
     this.set(timer, (Math.round(now_ms / interval_ms) + 1) * interval_ms - now_ms);
   }
 
-  /** Takes `alarm` back; nothing happens when it is not set. */
   clear(timer: HeapTimer): void {
     const slot = timer.slot;
     if (slot === UNSET_SLOT) return;
@@ -78,20 +74,20 @@ export class TimerHeap {
     this.#putAt(last, slot);
     this.#siftDown(last);
     this.#siftUp(last);
-    // The timer stays. It may ring once for nothing, which is cheaper than a new timer for every call.
+    // The scheduler timer stays set: one spurious wakeup is cheaper than a new timer for every call.
   }
 
-  /** A timer that does not wait until input is read: for what ends at its time, whatever has arrived. */
+  /** Starts a timer that does not wait for pending input, for deadlines that no response can extend. */
   setStrict(delay_ms: number, task: () => void): Timer {
     return this.#scheduler.after(delay_ms, task);
   }
 
-  /** Runs `task` at the end of this turn of the event loop. */
+  /** Runs `task` at the end of this event loop iteration. */
   defer(task: () => void): void {
     this.#scheduler.defer(task);
   }
 
-  /** Drops every alarm and takes no more. */
+  /** Cancels all timers, and ignores any that are set later. */
   stop(): void {
     this.#isStopped = true;
     for (const timer of this.#heap) timer.slot = UNSET_SLOT;
@@ -100,7 +96,7 @@ export class TimerHeap {
     this.#wakeup = undefined;
   }
 
-  /** The first alarm is due. Until the end of the sweep no other timer is needed. */
+  /** The earliest timer is due. No new scheduler timer is needed until all due timers have fired. */
   #onWakeup(): void {
     this.#wakeup = undefined;
     this.#wakeup_at_ms = Number.NEGATIVE_INFINITY;

@@ -1,4 +1,4 @@
-/** Finds the chunks that the files of a backup consist of. */
+/** Finds the chunks that the files in a backup consist of. */
 import { FILE_SERVICE, HASH_BYTES } from './services/files.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
@@ -14,26 +14,25 @@ export async function* readChunks(
   const seenChunks = new Set<string>();
   const seenIndexes = new Set<string>();
   for (const [root, bytes] of files) {
-    // An empty file has no chunk.
     if (bytes === 0) continue;
-    // An index can also be the content of another file, so having seen the chunk does not mean having followed it.
+    // An index chunk can also be the content of another file, so a seen chunk may not have been followed as an index.
     const isNewIndex = bytes > CHUNK_BYTES && addIfAbsent(seenIndexes, root);
     const isNewChunk = addIfAbsent(seenChunks, root);
     if (!isNewIndex && !isNewChunk) continue;
     const rootChunk = await read(root);
     if (isNewChunk) yield rootChunk;
-    // The root of a file of several chunks is the list of their hashes.
+    // The root of a multi-chunk file is its index: the list of its chunks' hashes.
     for (const hash of isNewIndex ? parseIndex(rootChunk, bytes) : [])
       if (addIfAbsent(seenChunks, hash)) yield await read(hash);
   }
 }
 
-/** Adds a hash to a set. Returns false if it was already there. */
+/** Adds a hash to a set. Returns false if the set already had it. */
 function addIfAbsent(hashes: Set<string>, hash: Buffer): boolean {
   return hashes.size < hashes.add(hash.toString('latin1')).size;
 }
 
-/** The hashes in the index of a file of `bytes` bytes; none if the chunk is missing or is not such an index. */
+/** The chunk hashes in the index of a file of `bytes` bytes. Empty if `index` is missing or has the wrong length. */
 function parseIndex(index: Buffer | null, bytes: number): Buffer[] {
   const length = Math.ceil(bytes / CHUNK_BYTES);
   if (index?.length !== length * HASH_BYTES) return [];

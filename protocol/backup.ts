@@ -1,12 +1,13 @@
 /**
- * The format of a backup: a head, records, and at the end a hash of everything before it, so that half a backup never passes for a whole one. Numbers are
- * big-endian:
+ * The backup file format: a header, records, and a final hash of all preceding bytes, so that a truncated backup is
+ * always detected. Integers are big-endian:
  *
- *   "CONCORDB" · u32 version of the format · records
- *   a record: u8 kind · u32 length of body · u32 crc of kind and body · body
+ *   "CONCORDB" · u32 format version · records
+ *   a record: u8 kind · u32 length of body · u32 CRC of kind and body · body
  *
- * First comes the record `cluster`, then for each group one `group` with its `rows`, the coordinating group last, then the `chunk`s of files, then `end`.
- * A shard that could not be read has a `missing` record instead. Readers ignore records of unknown kinds.
+ * The `cluster` record comes first. Each Raft group follows as a `group` record with its `rows`, the coordination group
+ * last, then the `chunk` records of files, then `end`. A shard that could not be read has a `missing` record instead.
+ * Readers ignore records of unknown kinds.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -15,19 +16,18 @@ import { ConcordError } from './errors.js';
 import { text, tuple, u32, u53 } from './fields.js';
 import { LIMITS } from './limits.js';
 
-/** What a record holds. */
 export const RECORD_KIND = {
-  /** MessagePack of [name, number of shards]. */
+  /** MessagePack of [cluster name, number of shards]. */
   cluster: 1,
-  /** MessagePack of [name, head of its checkpoint]. */
+  /** MessagePack of [Raft group name, checkpoint metadata]. */
   group: 2,
-  /** Packed rows of the last group: a row may go on in the next record. */
+  /** Packed rows of the preceding `group` record. A row can continue in the next record. */
   rows: 3,
-  /** The bytes of a chunk. Their SHA-256 is its name. */
+  /** The bytes of a file chunk, which is identified by its SHA-256. */
   chunk: 4,
-  /** The SHA-256 of everything before this record. */
+  /** The SHA-256 of all bytes before this record. */
   end: 5,
-  /** MessagePack of [when the backup began, ms since 1970]. Absent in recovered backups and in those of 0.2.0. */
+  /** MessagePack of [start time in Unix ms]. Absent in recovered backups and in backups of release 0.2.0. */
   date: 6,
   /** MessagePack of [name of a shard that the backup lacks]. */
   missing: 7,
@@ -42,10 +42,10 @@ const MAGIC = Buffer.from('CONCORDB');
 const FORMAT_VERSION = 1;
 const HEADER_BYTES = MAGIC.length + 4;
 const RECORD_HEADER_BYTES = 9;
-/** Everything in a backup came in frames. */
+/** No record is larger than a frame, because all backup data arrived in frames. */
 const BODY_BYTES_MAX = LIMITS.frame_bytes_max;
 
-/** The first bytes of compressed files, in hex, by the program that decompresses them. */
+/** The magic numbers of compressed files, in hex, by the tool that decompresses them. */
 const COMPRESSION_MAGIC = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00' } as const;
 
 const CLUSTER_RECORD = tuple(text(LIMITS.name_length_max), u32);
@@ -54,12 +54,12 @@ const MISSING_RECORD = tuple(text(LIMITS.group_length_max));
 
 /** What a trial restore found in a backup. */
 export interface BackupContents {
-  /** ISO 8601. For a backup without a `date` record, the date of its newest entry; null if that is unknown too. */
+  /** ISO 8601. For a backup without a `date` record, the time of its newest entry; null if that is unknown too. */
   readonly date: string | null;
   readonly bytes: number;
   readonly shards: number;
   readonly queues: number;
-  /** Excludes dead letters. */
+  /** The number of queued messages, excluding dead letters. */
   readonly messages: number;
   readonly keys: number;
   readonly files: number;
@@ -68,10 +68,9 @@ export interface BackupContents {
   readonly missing_chunks: number;
 }
 
-/** The start of every message about an invalid archive. */
 export const ARCHIVE_ERROR_PREFIX = 'the backup ';
 
-/** An invalid or incomplete archive. The usual hint of LOCAL_FILE, about names and permissions, does not apply. */
+/** An invalid or incomplete backup. It replaces the usual LOCAL_FILE hint about paths and permissions. */
 export class ArchiveError extends ConcordError {
   readonly #hint: string;
 
@@ -85,7 +84,7 @@ export class ArchiveError extends ConcordError {
   }
 }
 
-/** Makes the bytes of a backup, to be written in this order: `begin`, any number of `add`, `end`. */
+/** Encodes a backup. Write the results of `begin`, any number of `add` calls, and `end`, in that order. */
 export class BackupWriter {
   readonly #hash: Hash = createHash('sha256');
 
@@ -103,7 +102,6 @@ export class BackupWriter {
     return bytes;
   }
 
-  /** `time`: ms since 1970. */
   addDate(unix_ms: number): Buffer {
     return this.add(RECORD_KIND.date, encode([unix_ms]));
   }
@@ -117,7 +115,7 @@ export class BackupWriter {
   }
 }
 
-/** The records of a backup but for the last one, which is checked. @throws ConcordError LOCAL_FILE when anything is missing, damaged or too much */
+/** Yields all records but `end`. @throws ConcordError LOCAL_FILE for truncated, corrupt or trailing data */
 export async function* readBackupRecords(source: AsyncIterable<Buffer>): AsyncGenerator<BackupRecord, void, undefined> {
   const input = new ByteStreamReader(source);
   const hash = createHash('sha256');
@@ -147,7 +145,6 @@ export async function* readBackupRecords(source: AsyncIterable<Buffer>): AsyncGe
   }
 }
 
-/** What the first record says. */
 export function decodeClusterRecord({ kind, body }: BackupRecord): {
   readonly cluster: string;
   readonly shards: number;
@@ -157,12 +154,11 @@ export function decodeClusterRecord({ kind, body }: BackupRecord): {
   return { cluster, shards };
 }
 
-/** The time in a `date` record, ms since 1970. */
+/** Returns the time in a `date` record, in Unix ms. */
 export function decodeDate({ body }: BackupRecord): number {
   return DATE_RECORD.check(decode(body))[0];
 }
 
-/** The shard that a `missing` record names. */
 export function decodeMissingShard({ body }: BackupRecord): string {
   return MISSING_RECORD.check(decode(body))[0];
 }
@@ -189,7 +185,6 @@ function invalidArchive(problem: string): ConcordError {
   return new ArchiveError(`${ARCHIVE_ERROR_PREFIX}${problem}`);
 }
 
-/** Takes as many bytes as are wanted from pieces of any length. */
 class ByteStreamReader {
   readonly #source: AsyncIterator<Buffer>;
   #buffers: Buffer[] = [];
@@ -222,7 +217,6 @@ class ByteStreamReader {
   }
 }
 
-/** True if a file that starts with `head` is a backup of any version. */
 export function isBackup(header: Buffer): boolean {
   return MAGIC.equals(header.subarray(0, MAGIC.length));
 }

@@ -1,18 +1,18 @@
 /**
- * The value in the body of a message, whoever wrote it. Clients in other languages put in what this protocol's own messages never hold:
- * integers of 64 bits, timestamps, maps with numbers as keys. No body is refused here, for then the message would be lost: what JavaScript can
- * hold exactly arrives as that, any other body as its bytes.
+ * Decodes a message body from any client. Clients in other languages can write types that Concord's own messages never
+ * contain: 64-bit integers, timestamps, and maps with numeric keys. No body is rejected, because the message would be
+ * lost: a body that JavaScript cannot represent exactly is returned as bytes.
  */
 import { decode } from './codec.js';
 import { ignoreFieldError, MsgpackReader } from './reader.js';
 
-/** The value in `body`, with BigInt, Date and Map where it takes them; a copy of `body` itself where nothing holds it exactly. */
+/** Decodes `body`, using BigInt, Date and Map where needed. Returns a copy of its bytes if no exact value exists. */
 export function decodeBody(body: Buffer): unknown {
   try {
     const value = decode(body);
     if (!hasReplacementChar(value)) return value;
   } catch {
-    // The exact reader accepts more than `decode`.
+    // Fall through to `exactValue`, which accepts more types than `decode`.
   }
   try {
     const reader = new MsgpackReader('the body');
@@ -21,13 +21,13 @@ export function decodeBody(body: Buffer): unknown {
     reader.end();
     return value;
   } catch (error) {
-    // A RangeError is a stack overflow.
+    // A RangeError here is a stack overflow.
     if (!(error instanceof RangeError)) ignoreFieldError(error);
   }
   return Buffer.from(body);
 }
 
-/** As `bodyValue`, but a value that contains a BigInt or a Map, which `encodeValue` rejects, is left as its bytes. */
+/** Like `decodeBody`, but returns the bytes if the value has a BigInt or a Map, which `encodeValue` rejects. */
 export function decodePlainBody(body: Buffer): unknown {
   const value = decodeBody(body);
   return hasBigIntOrMap(value) ? Buffer.from(body) : value;
@@ -39,7 +39,7 @@ function hasBigIntOrMap(value: unknown): boolean {
   return Object.values(value).some(hasBigIntOrMap);
 }
 
-/** The codec puts U+FFFD where a text is no UTF-8. */
+/** The codec decodes invalid UTF-8 as the replacement character U+FFFD. */
 function hasReplacementChar(value: unknown): boolean {
   if (typeof value === 'string') return value.includes('\ufffd');
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;

@@ -1,12 +1,12 @@
 /**
- * Declares the range of each number and encoded value in an operation's argument. A bound applies to new requests only
- * (validate.ts). It never changes a field's `check`, which must keep accepting committed entries and stored rows.
+ * Declares the range of each number and encoded value in an operation's argument. The validator applies a bound to new
+ * requests only. A bound never changes a field's `check`, which must keep accepting committed entries and stored rows.
  */
 
 import type { ErrorCode } from './errors.js';
 import { bytes, type Field, type FieldShape } from './fields.js';
 
-/** Restricts a number to a range, or a text to a range of lengths. `code`: the error for other values. */
+/** Restricts a number, or a string's length, to a range. Other values are rejected with the error `code`. */
 export function ranged<T extends number | string>(
   name: string,
   field: Field<T>,
@@ -17,20 +17,20 @@ export function ranged<T extends number | string>(
   return { ...field, bound: { kind: 'range', name, min, max, code } };
 }
 
-/** A number that is only compared, stored or returned, so that every value of its type is safe. */
+/** Declares a number that is only compared, stored or returned, so that every value of its type is safe. */
 export const identifier = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
 
-/** A count that the handler reduces to `max`. */
+/** Declares a count that the operation's handler clamps to `max`. */
 export const clamped = (name: string, field: Field<number>, max: number, min = 0): Field<number> =>
   withFullRange(name, field, `treated as at most ${max}`, min);
 
-/** A count or a duration that costs no work or memory, and whose sums fit the rows or saturate. */
+/** Declares a count or duration that costs no work or memory, and whose sums saturate or fit in stored rows. */
 export const quantity = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
 
-/** Bytes that nodes store and return without depending on their content. */
+/** Declares bytes that nodes store and return without interpreting them. */
 export const opaque = (name: string, max: number): Field<Buffer> => encoded(name, max, 0);
 
-/** Bytes that nodes decode if there are at most `decoded_max` of them. The codec must accept such a value. */
+/** Declares bytes that nodes decode if their length is at most `decoded_max`. Such a value must be decodable. */
 export function encoded(name: string, max: number, decoded_max: number): Field<Buffer> {
   return { ...bytes(max), bound: { kind: 'value', name, decoded_max } };
 }

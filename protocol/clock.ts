@@ -1,32 +1,32 @@
 /**
- * Milliseconds that go on while the machine sleeps. Linux stops its monotonic clock for that time, and with it all that Node offers
- * cheaply; on macOS and Windows that clock goes on. The time since the start of the machine counts sleep too, but each look at it reads a
- * file. So it is asked only when the wall clock has moved against the monotonic one: the machine slept, or somebody set its time.
+ * A monotonic clock that advances while the machine is suspended. On macOS and Windows the system's monotonic clock
+ * does so. On Linux it stops, like every cheap clock in Node.js. The uptime includes suspension, but each reading reads
+ * a file, so it is read only if the wall clock has moved relative to the monotonic clock: after a suspend or a time
+ * change.
  */
 import os from 'node:os';
-// Each look at the global of that name is a call.
+// Imported because every access to the global `performance` calls a getter.
 import { performance } from 'node:perf_hooks';
 
-/** How far wall clock and monotonic clock come apart before somebody asks why, ms: more than their rounding, less than matters. */
+/** A wall-clock jump of this size triggers a suspend check. It exceeds rounding errors, but is still harmless. */
 const CLOCK_JUMP_MS_MIN = 50;
-/** The time since the start of the machine is told in steps of this, ms. */
 const UPTIME_RESOLUTION_MS = 10;
 
-/** The clocks of a machine, all in milliseconds. */
+/** The clocks of a machine, all in ms. */
 export interface SystemClocks {
-  /** Goes on evenly, but not while the machine sleeps. */
+  /** Advances steadily, but not while the machine is suspended. */
   monotonic(): number;
-  /** Goes on in sleep; may be set. */
+  /** Advances while the machine is suspended, but can be set to any time. */
   wall(): number;
-  /** Since the start of the machine, sleep included. Slow to ask. */
+  /** The time since boot, including suspension. Slow to read. */
   uptime(): number;
 }
 
-/** A clock that goes on in sleep: never back, and never ahead of the true time. */
+/** Returns a clock that includes suspension, never goes backwards, and never runs ahead of real time. */
 export function createSuspendAwareClock({ monotonic, wall, uptime }: SystemClocks): () => number {
   let suspended_ms = 0;
   let wall_offset_ms = wall() - monotonic();
-  // Between two looks time may pass: their order makes what is taken for sleep too short, never too long.
+  // Time can pass between the two readings. This order makes the suspension an underestimate, never an overestimate.
   const uptime_offset_ms = -monotonic() + uptime() + UPTIME_RESOLUTION_MS;
   return () => {
     const now_ms = monotonic();
@@ -38,25 +38,25 @@ export function createSuspendAwareClock({ monotonic, wall, uptime }: SystemClock
   };
 }
 
-/** The clock of this machine. Only differences have a meaning. */
+/** Returns this machine's suspend-aware clock, in ms. Only differences between readings are meaningful. */
 export function createMachineClock(): () => number {
   const monotonic = () => performance.now();
-  // Tests of a program may replace the global.
+  // Captured now, because an application's tests may replace `Date.now`.
   const wall = Date.now;
   return process.platform === 'linux'
     ? createSuspendAwareClock({ monotonic, wall, uptime: () => os.uptime() * 1000 })
     : monotonic;
 }
 
-/** Since the start of this machine, sleep included, ms, in steps of up to 10 ms: the same in all threads of a process. Slow to ask on Linux. */
+/** Time since boot in ms, including suspension, in steps of up to 10 ms. Equal in all threads. Slow on Linux. */
 export function machineUptimeMs(): number {
   return process.platform === 'linux' ? os.uptime() * 1000 : Number(process.hrtime.bigint() / 1000n) / 1000;
 }
 
-/** By so much of its rate a clock is wrong at most. */
+/** The maximum error of a clock's rate, as a fraction. */
 const CLOCK_DRIFT_MAX = 0.05;
 
-/** How long a time that another machine counts lasts at least by the clock of this one: that of the other may run fast, and this one slow. */
+/** The minimum local duration of `ms` on another machine, whose clock may run fast while the local one runs slow. */
 export function discountClockDrift(ms: number): number {
   return (ms * (1 - CLOCK_DRIFT_MAX)) / (1 + CLOCK_DRIFT_MAX);
 }

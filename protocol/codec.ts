@@ -1,11 +1,11 @@
 /**
  * Encodes and decodes the protocol's own values. Arrays of scalars, which most requests consist of, take the fast path
- * of writer.ts. msgpack-lite encodes all other values, after a check that rejects what it would change silently (a Map
- * would become {}). Input is untrusted, and msgpack-lite enforces no limits, so reader.ts decodes it.
+ * of `MsgpackWriter`. msgpack-lite encodes all other values, after a check that rejects what it would change silently
+ * (a Map would become {}). Input is untrusted, and msgpack-lite enforces no limits, so `MsgpackReader` decodes it.
  */
 import { types } from 'node:util';
 import type { EncoderOptions, Codec as TypedCodec } from 'msgpack-lite';
-// Without its streams: they ask for modules of Node by `require`, which a program lacks that was bundled into one ES module.
+// The browser build has no streams, which use `require` and so fail in an application bundled as an ES module.
 // @ts-expect-error: its typings know only the whole.
 import msgpack from 'msgpack-lite/lib/browser.js';
 import { ConcordError } from './errors.js';
@@ -31,13 +31,12 @@ const { Encoder, createCodec } = msgpack as {
   readonly createCodec: () => Codec;
 };
 
-/** A larger encode buffer is dropped after its use. */
 const RETAINED_BUFFER_BYTES_MAX = 65_536;
 
 const codec = createCodec();
-// Packers are looked up by the name of a value's constructor: in a plain object, {constructor: {name: 'toString'}} would find one.
+// Packers are looked up by constructor name, so with a prototype {constructor: {name: 'toString'}} would match.
 codec.extPackers = Object.create(null);
-// Every value passes here, also those within others. What is a Uint8Array and no Buffer would become a map of digits.
+// This hook also sees nested values. Without it, a Uint8Array that is not a Buffer would be encoded as a map.
 const libraryEncode = codec.encode;
 codec.encode = (target, value) => libraryEncode(target, asBuffer(value));
 const encoder = new Encoder({ codec });
@@ -45,9 +44,9 @@ const scratch = createScratch();
 const reader = new MsgpackReader('the value');
 
 /**
- * The MessagePack bytes of `value`, in memory of their own. Holds null, booleans, numbers, strings, Buffers, arrays and plain
- * objects of these. What is undefined in an object is left out, and null in an array, as in JSON.
- * @throws ConcordError INVALID that names what cannot be carried (see `checkEncodable`)
+ * Encodes null, booleans, numbers, strings, Buffers, arrays and plain objects into a new Buffer. As in JSON, undefined
+ * is omitted from an object and becomes null in an array.
+ * @throws ConcordError INVALID with the path of an unsupported value (see `checkEncodable`)
  */
 export function encode(value: unknown): Buffer {
   const writer = new MsgpackWriter(scratch);
@@ -56,7 +55,7 @@ export function encode(value: unknown): Buffer {
   return Buffer.from(encodeWithLibrary(undefinedAt === '' ? value : stripUndefined(value)));
 }
 
-/** As `encode`, unchecked, and into memory that the next call writes over: for what is copied on at once. */
+/** Like `encode`, but without checks. The next call overwrites the result, so copy it immediately. */
 export function encodeBorrowed(value: unknown): Buffer {
   const writer = new MsgpackWriter(scratch);
   return writer.tryValue(value) ? writer.view() : encodeWithLibrary(value);
@@ -69,7 +68,7 @@ function encodeWithLibrary(value: unknown): Buffer {
     encoder.libraryEncode(value);
     return encoder.read();
   } catch (error) {
-    // What was written of this value would come out in front of the next one.
+    // Discard the partial output, which would otherwise precede the next encoded value.
     if (encoder.buffers !== undefined) encoder.buffers.length = 0;
     throw new ConcordError('INVALID', `cannot encode the value as MessagePack: ${(error as Error).message}`);
   } finally {
@@ -77,32 +76,33 @@ function encodeWithLibrary(value: unknown): Buffer {
   }
 }
 
-/** A Uint8Array of any realm as a Buffer of the same memory; every other value as it is. */
+/** Wraps a Uint8Array of any realm in a Buffer without copying. Returns any other value unchanged. */
 export function asBuffer(value: unknown): unknown {
   if (typeof value !== 'object' || !types.isUint8Array(value) || Buffer.isBuffer(value)) return value;
   return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
 }
 
 /**
- * The value in `bytes`, sharing no memory with them.
- * @throws ConcordError BAD_MESSAGE, with the offset, unless they are exactly one value within the limits of depth and
- * items, without extension types, integers beyond 2^53 - 1, keys other than strings, or the key `__proto__`
+ * Decodes exactly one MessagePack value. The result shares no memory with `bytes`.
+ * @throws ConcordError BAD_MESSAGE, with the offset, for malformed input, too many levels or items, extension types,
+ * integers beyond 2^53 - 1, keys that are not strings, or the key `__proto__`
  */
 export function decode(bytes: Buffer): unknown {
   return reader.decode(bytes);
 }
 
 /**
- * Returns when `value` arrives as it is. @throws ConcordError INVALID for undefined, functions, symbols, BigInt, strings
- * with half a surrogate pair, objects that are not plain (Map, Set, Date, ...), the key `__proto__`, cycles or nesting deeper than
- * LIMITS.depth_max; TOO_BIG for more than LIMITS.items_max items
+ * Checks that `value` survives encoding unchanged.
+ * @throws ConcordError INVALID for undefined, functions, symbols, BigInt, unpaired surrogates, objects that are not
+ * plain (Map, Set, Date, ...), the key `__proto__`, cycles, or nesting deeper than LIMITS.depth_max; TOO_BIG for more
+ * than LIMITS.items_max items
  */
 export function checkEncodable(value: unknown): void {
   checkRoot(value);
   if (undefinedAt !== '') throwUnencodable('undefined', 'use null', undefinedAt);
 }
 
-/** Refuses what `encode` cannot carry, and notes where something is undefined. */
+/** Rejects values that `encode` does not support, and records the location of the first undefined. */
 function checkRoot(value: unknown): void {
   path.length = 0;
   undefinedAt = '';
@@ -110,19 +110,19 @@ function checkRoot(value: unknown): void {
     throw new ConcordError('TOO_BIG', `cannot encode a value of more than ${LIMITS.items_max} items`);
 }
 
-/** Keys and positions that lead to the value under check, for the error. One check runs at a time. */
+/** The keys and indexes that lead to the value being checked, for errors. Only one check runs at a time. */
 const path: (string | number)[] = [];
-/** Where in it the first undefined stands; '' when there is none. */
+/** The location of the first undefined in the checked value, or '' if there is none. */
 let undefinedAt = '';
 
-/** Keys that set a prototype, or by which msgpack-lite would take a plain object for one of its own. */
+/** Keys that set a prototype, or that make msgpack-lite mistake a plain object for one of its own types. */
 const RESERVED_KEYS = new Set(['__proto__', '_isUint64BE', '_isInt64BE']);
 
-/** Checks one value; `before` items were counted already. Returns the count with this value and what is in it. */
+/** Checks one value. Returns `priorItems` plus the number of items in the value, including the value itself. */
 function checkValue(value: unknown, priorItems: number): number {
   switch (typeof value) {
     case 'boolean':
-    // Beyond 32 bits any number travels as the float64 that it is here.
+    // Every number is safe: beyond 32 bits it is encoded as a float64, as JavaScript stores it.
     case 'number':
       break;
     case 'string':
@@ -167,7 +167,7 @@ function checkObject(value: object, priorItems: number): number {
   return items;
 }
 
-/** Each realm (a vm context, a test under Jest) has an Object.prototype of its own. */
+/** Also accepts objects of other realms (a vm context, a Jest test), which have their own Object.prototype. */
 export function isPlainObject(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null) return true;
@@ -183,7 +183,7 @@ function className(value: object): string {
   return typeof name === 'string' && name !== '' ? name : 'class instance';
 }
 
-/** The same value as JSON would carry it. */
+/** As JSON does, omits undefined from objects and replaces it with null in arrays. */
 function stripUndefined(value: unknown): unknown {
   if (value === undefined) return null;
   if (typeof value !== 'object' || value === null || types.isUint8Array(value)) return value;

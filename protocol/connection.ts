@@ -1,7 +1,7 @@
 /**
- * One framed connection over a socket, from either end. It says or expects hello, checks every message against the catalogue and
- * against who may send it, answers pings, gathers what is sent into one write, and is closed exactly once. Whatever bytes arrive
- * end in a message or a closed connection.
+ * One framed connection over a socket, for either end. It performs the hello handshake, validates each message and its
+ * sender's role, responds to pings, coalesces outgoing messages into one write, and closes exactly once. Any input
+ * results in either a valid message or a closed connection.
  */
 import { decode } from './codec.js';
 import { startDeadline } from './deadline.js';
@@ -17,44 +17,39 @@ import { addMessage, decodeInPlace, decodeMessage } from './wire.js';
 
 /**
  * A ping can wait behind a large frame on a slow link, or behind requests that this side has stopped reading. In both
- * cases this side sends an unsolicited pong, a receipt, at this interval, ms, so that the link does not look dead.
+ * cases this side sends an unsolicited *progress pong* at this interval, so that the link does not look dead.
  */
 const PROGRESS_PONG_INTERVAL_MS = 500;
-/** The correlation ID of a receipt. No ping uses it. */
+/** The correlation ID of an unsolicited progress pong. No ping uses it. */
 const PROGRESS_PONG_ID = 0xffff_ffff;
-/** A connection counts as slow for this time after a receipt, ms. */
+/** How long a connection counts as slow after a progress pong. */
 const SLOW_PERIOD_MS = 5000;
 
-/** Why a connection closed. */
 export interface CloseReason {
-  /** This side, the other side by a refusal, or the network: the other side went away or cannot be reached. */
+  /** `us`: this side closed. `them`: the other side refused. `network`: the other side is gone or unreachable. */
   readonly by: 'us' | 'them' | 'network';
-  /** What one side had against the other, or null: then it just ended. */
+  /** The error with which one side rejected the other, or null if the connection simply ended. */
   readonly error: ConcordError | null;
-  /** One line for people. */
+  /** A one-line, human-readable description. */
   readonly message: string;
-  /** Nobody listens at that address. */
+  /** True if no process listens at the address (ECONNREFUSED). */
   readonly isPortClosed?: true;
 }
 
-/** What a connection tells its owner. `G` is the other side's first message: its hello, or its welcome. */
+/** The callbacks of a connection's owner. `G` is the other side's first message: hello or welcome. */
 export interface ConnectionHandlers<G extends Message = Message> {
-  /** Hello is done: messages may be sent. */
   onReady(connection: Connection, greeting: G): void;
-  /**
-   * A message that the other side may send. Pongs come here too; pings are answered before. Its Buffers are never written to again,
-   * but see `decodeMessage` before keeping them.
-   */
+  /** Receives messages and pongs, not pings. Buffers stay valid, but see `decodeMessage` before retaining them. */
   onMessage(connection: Connection, message: Message): void;
-  /** Exactly once, last, whether `ready` was called or not. */
+  /** Called exactly once, as the last callback, even if the handshake never completed. */
   onClose(connection: Connection, reason: CloseReason): void;
-  /** All that was flushed has left for the operating system, at once or after some of it had to wait. */
+  /** All flushed data has been passed to the operating system, either immediately or after buffering. */
   onDrain?(connection: Connection): void;
-  /** Something waits for `flush`. Without it the connection flushes itself, by `Scheduler.defer`. */
+  /** Output is waiting for `flush`. Without this handler, the connection flushes itself via `Scheduler.defer`. */
   onDirty?(connection: Connection): void;
 }
 
-/** What has gone over connections, each way: whole frames, and bytes as they came and went. */
+/** Traffic counters. Frames count only when complete; bytes count as they are received or sent. */
 export interface TrafficCounters {
   receivedBytes: number;
   receivedFrames: number;
@@ -62,17 +57,15 @@ export interface TrafficCounters {
   sentFrames: number;
 }
 
-/** Nothing yet. */
 export function createTrafficCounters(): TrafficCounters {
   return { receivedBytes: 0, receivedFrames: 0, sentBytes: 0, sentFrames: 0 };
 }
 
-/** Decides about a hello of this version and a known role; null: it has handed the connection over, or will `decide` later. */
+/** Accepts or rejects a valid hello. Returns null if it has handed off the socket or will respond later. */
 export interface HelloAuthorizer {
   authorize(hello: MessageOf<'hello'>, connection: Connection): MessageOf<'welcome'> | ConcordError | null;
 }
 
-/** A connection, made by `dial` and `accept`. */
 export class Connection {
   readonly #scheduler: Scheduler;
   readonly #owner: Omit<ConnectionHandlers, 'onReady'>;
@@ -80,13 +73,13 @@ export class Connection {
   readonly #writer = new FrameWriter();
   #socket: Socket | null = null;
   #state: 'connecting' | 'greeting' | 'open' | 'closing' | 'closed' = 'connecting';
-  /** Takes the other side's first message, decoded and not checked. */
+  /** Handles the other side's first message, which is decoded but not yet validated. */
   #onFirstMessage: (firstMessage: unknown) => void = () => {};
-  /** Whose messages the other side may send. */
+  /** The other side's role, which determines the messages that it may send. */
   #remoteRole: SenderRole = 'both';
-  /** What came last and may be sent: mostly the same again. */
+  /** Caches the last permitted message kind, because the next message usually has the same kind. */
   #lastAllowedKind: MessageName | undefined;
-  /** Runs until the connection is open and again while it closes. */
+  /** The handshake timeout, and later the linger timeout while the connection closes. */
   #timer: Timer | null = null;
   #closeReason: CloseReason | null = null;
   #successor: SocketHandlers | null = null;
@@ -94,16 +87,15 @@ export class Connection {
   #flushCount = 0;
   #writeCount = 0;
   #traffic = createTrafficCounters();
-  /** Answers the hello of the other side. */
   #sendHelloResponse: (response: MessageOf<'welcome'> | ConcordError) => void = () => {};
   readonly #bodyHandler = (body: Buffer) => this.#onFrameBody(body);
   readonly #inPlaceReader = (chunk: Buffer, start: number, end: number) => this.#tryReadInPlace(chunk, start, end);
-  /** Reading stands still because its owner wants it, or because the other side does not read. */
+  /** Reading stops if the owner has paused it, or if the other side does not read its responses (congestion). */
   #isPaused = false;
   #isCongested = false;
   #isReading = true;
   #failureCause: FailureCause | undefined;
-  /** The number of sent frames when a part of a frame last arrived, and since when it is unchanged, monotonic ms. */
+  /** The sent-frame count when a partial frame last arrived, and the monotonic ms since which it is unchanged. */
   #sentFramesSeen = -1;
   #quietSince = 0;
   #slowUntil = Number.NEGATIVE_INFINITY;
@@ -115,7 +107,7 @@ export class Connection {
     this.#owner = owner;
   }
 
-  /** Connects to `address` and says `hello`, whose role tells what the other side may send. */
+  /** Connects to `address` and sends `hello`, whose role determines which messages the other side may send. */
   static dial(
     env: Env,
     address: string,
@@ -144,7 +136,7 @@ export class Connection {
     return connection;
   }
 
-  /** Takes an accepted socket; returns what the network has to call. */
+  /** Wraps an accepted socket, and returns the handlers that the network must call. */
   static accept(
     socket: Socket,
     scheduler: Scheduler,
@@ -176,52 +168,49 @@ export class Connection {
     return connection.#createSocketHandlers(() => {});
   }
 
-  /** "host:port" of the other end. */
+  /** The "host:port" of the other end. */
   get remote(): string {
     return this.#socket?.remote ?? '';
   }
 
-  /** True until the network has made the connection. */
   get isConnecting(): boolean {
     return this.#state === 'connecting';
   }
 
-  /** Why an outgoing connection could not be made. Undefined if it was made, or if one side rejected or closed it. */
+  /** Why an outgoing connection could not be made. Undefined if it was made, or if a side rejected or closed it. */
   get failureCause(): FailureCause | undefined {
     return this.#failureCause;
   }
 
-  /** True if either side has recently sent a receipt: data moves slowly, and longer silences are to be expected. */
+  /** True if either side recently sent a progress pong: data moves slowly, so expect longer idle periods. */
   get isSlow(): boolean {
     return this.#scheduler.now() < this.#slowUntil;
   }
 
-  /** True between `ready` and the first reason to close. */
+  /** True from the end of the handshake until the connection starts to close. */
   get isOpen(): boolean {
     return this.#state === 'open';
   }
 
-  /** True while the handshake waits for a hello or for its response. */
   get isHandshaking(): boolean {
     return this.#state === 'greeting';
   }
 
-  /** Bytes sent and not yet handed to the operating system. */
+  /** Bytes that were queued for sending and have not yet been passed to the operating system. */
   get pendingBytes(): number {
     return this.#writer.bytes + (this.#socket?.buffered() ?? 0);
   }
 
-  /** How often messages were handed to the operating system. What was sent since the last time has not left this process. */
+  /** The number of writes to the socket. Messages queued since the last write have not left this process. */
   get writeCount(): number {
     return this.#writeCount;
   }
 
-  /** Bytes that have come, whole messages or not. */
   get receivedBytes(): number {
     return this.#traffic.receivedBytes;
   }
 
-  /** Counts into `traffic` from here on, maybe together with others. What has been counted goes along. */
+  /** Adds this connection's past and future traffic to `traffic`, which other connections can share. */
   shareCounters(traffic: TrafficCounters): void {
     const { receivedBytes, receivedFrames, sentBytes, sentFrames } = this.#traffic;
     this.#traffic = traffic;
@@ -232,8 +221,8 @@ export class Connection {
   }
 
   /**
-   * Sends a message with the next flush; false when the connection is not open, and then nothing is sent.
-   * @throws ConcordError FRAME_TOO_BIG, or INVALID when a field of any value holds what cannot be carried; nothing is sent either
+   * Queues a message for the next flush. Returns false and sends nothing if the connection is not open.
+   * @throws ConcordError FRAME_TOO_BIG, or INVALID if an untyped field cannot be encoded; nothing is sent
    */
   send(message: Message): boolean {
     if (this.#state !== 'open') return false;
@@ -241,7 +230,6 @@ export class Connection {
     return true;
   }
 
-  /** Writes what was sent since the last flush, at once. */
   flush(): void {
     this.#isDirty = false;
     this.#flushCount++;
@@ -256,19 +244,19 @@ export class Connection {
     const bufferedBytes = socket.buffered();
     if (bufferedBytes === 0) this.#writer.reuse();
     if (bufferedBytes > LIMITS.outgoing_bytes_max) this.#disconnectSlowReader();
-    // Only requests stand still. Were both ends to stop reading until the other reads, neither would go on.
+    // Only client requests are throttled: if both ends stopped reading until the other read, they would deadlock.
     else if (bufferedBytes > LIMITS.outgoing_bytes_pause && this.#remoteRole === 'client') this.#isCongested = true;
     this.#updateReading();
-    // Else the socket tells it.
+    // If the socket buffered any data, its drain event notifies the owner instead.
     if (isDrained && this.#state === 'open') this.#owner.onDrain?.(this);
   }
 
-  /** The answer to a hello about which it took a while to decide. Nothing may follow such a hello before the welcome. */
+  /** Sends the deferred response to a hello. The other side must send nothing more until it gets the welcome. */
   respondToHello(response: MessageOf<'welcome'> | ConcordError): void {
     if (this.#state === 'greeting') this.#sendHelloResponse(response);
   }
 
-  /** Stops reading until `resume`, so that the other side feels it. Messages that have been read already still come. */
+  /** Stops reading until `resume`, which applies backpressure. Messages already read are still delivered. */
   pause(): void {
     this.#isPaused = true;
     this.#sendPongsWhilePaused();
@@ -280,7 +268,7 @@ export class Connection {
     this.#updateReading();
   }
 
-  /** Tells the other side why, then closes. */
+  /** Sends a `refused` message with the reason, then closes the connection. */
   refuse(code: ErrorCode, message?: string, details: ErrorDetails = {}): void {
     if (this.#state === 'closing' || this.#state === 'closed') return;
     const error = new ConcordError(code, message, { details });
@@ -288,12 +276,12 @@ export class Connection {
     this.#close({ by: 'us', error, message: `refused: ${error.message}` });
   }
 
-  /** Sends what is queued, then closes. */
+  /** Sends the queued messages, then closes the connection. */
   end(): void {
     this.#close({ by: 'us', error: null, message: 'closed by this side' });
   }
 
-  /** Gives the socket away: `successor` hears of it from now on, and the owner no more. What came behind the frame under way is lost. */
+  /** Sends all further socket events to `successor` instead of the owner. Data after the current frame is lost. */
   handOffSocket(successor: SocketHandlers): Socket {
     const socket = this.#socket;
     if (socket === null || this.#state === 'closed') throw new Error('there is no open socket to hand over');
@@ -303,7 +291,7 @@ export class Connection {
     return socket;
   }
 
-  /** Closes at once. */
+  /** Closes the connection immediately, discarding queued messages. */
   destroy(error: ConcordError | null = null): void {
     if (this.#state === 'closed') return;
     this.#closeReason ??= { by: 'us', error, message: error?.message ?? 'closed by this side' };
@@ -312,7 +300,7 @@ export class Connection {
     this.#socket?.destroy();
   }
 
-  /** The DNS lookup and the rest of the handshake each have a deadline, so that a slow resolver only causes a delay. */
+  /** The DNS lookup and the rest of the handshake have separate timeouts, so slow DNS only causes a delay. */
   #startDialTimeout(isResolving: boolean): void {
     if (this.#state !== 'connecting') return;
     const timeout_ms = isResolving ? LIMITS.lookup_ms_max : LIMITS.hello_ms_max;
@@ -356,7 +344,7 @@ export class Connection {
     this.#traffic.receivedBytes += chunk.length;
     if (this.#state === 'closing' || this.#state === 'closed') return;
     const frameError = this.#decoder.push(chunk, this.#bodyHandler, this.#inPlaceReader);
-    // A first frame that is too big is most likely no frame: the sender speaks something else.
+    // An oversized first frame most likely means that the sender uses another protocol.
     if (frameError !== null)
       this.refuse(this.#state === 'greeting' ? 'BAD_FRAME' : frameError.code, frameError.message);
     else if (this.#decoder.isMidFrame && this.#state === 'open') this.#acknowledgeProgress();
@@ -397,7 +385,7 @@ export class Connection {
     this.#traffic.receivedFrames++;
     if (this.#state === 'closing' || this.#state === 'closed') return;
     const message = this.#state === 'greeting' ? tryDecode(decode, body) : tryDecode(decodeMessage, body);
-    // Nothing below is caught: what is thrown there is the owner's own.
+    // Exceptions from the calls below are not caught, because they come from the owner's handlers.
     if (message instanceof ConcordError) this.refuse('BAD_MESSAGE', message.message);
     else if (this.#state === 'greeting') this.#onFirstMessage(message);
     else this.#dispatch(message as Message);
@@ -416,7 +404,6 @@ export class Connection {
     }
   }
 
-  /** Hello is done. */
   #completeHandshake(remoteRole: SenderRole): void {
     this.#state = 'open';
     this.#remoteRole = remoteRole;
@@ -434,7 +421,7 @@ export class Connection {
       this.#owner.onDirty(this);
       return;
     }
-    // What was flushed by hand meanwhile, and has something new since, waits for the end of that turn.
+    // After an explicit flush, newer messages wait for the deferred flush that they have scheduled themselves.
     const flushCount = this.#flushCount;
     this.#scheduler.defer(() => {
       if (flushCount === this.#flushCount) this.flush();
@@ -470,7 +457,7 @@ export class Connection {
     this.#socket?.end();
   }
 
-  /** A closing connection reads on: it throws away what comes until the other side closes too, which would go unseen otherwise. */
+  /** A closing connection keeps reading and discards the data, because it would otherwise miss the remote close. */
   #updateReading(): void {
     const shouldRead = this.#state === 'closing' || !(this.#isPaused || this.#isCongested);
     if (this.#state === 'closed' || this.#isReading === shouldRead) return;
@@ -480,10 +467,9 @@ export class Connection {
   }
 }
 
-/** The two ways to make a connection. */
 export const { dial, accept } = Connection;
 
-/** What `read` makes of the bytes, or what it throws: BAD_MESSAGE and FieldError alike. */
+/** Returns the result of `read`, or a BAD_MESSAGE error if `read` throws. */
 function tryDecode(read: (body: Buffer) => unknown, body: Buffer): unknown {
   try {
     return read(body);

@@ -1,20 +1,20 @@
 /**
- * Deadlines for what others have to do. A process that was busy or stood still meets its timers before it reads what has arrived
- * meanwhile, and before it sends what it had still to send. So input is read first, and a deadline that is met late waits a little more.
+ * Timeouts for responses from other processes. After an event loop stall, timers fire before pending input is read and
+ * before pending output is sent. So these timeouts read input first, and add a grace period if they fire late.
  */
 import type { Scheduler, Timer } from './env.js';
 
-/** A timer that is later than this was held up by its process, ms. */
+/** A timer that is later than this was delayed by a stall of its own process. */
 const LATENESS_TOLERANCE_MS = 10;
-/** What is sent only then has to reach the disks of a majority: that takes this, ms, in a cluster under load. */
+/** Long enough for a request that the stall delayed to reach the disks of a majority in a loaded cluster. */
 const GRACE_MS_MAX = 1000;
 
-/** How much longer to wait for others when a deadline is met `late_ms` after its time: 0 when it is in time, little when it nearly is. */
+/** The extra time to wait for a response if its timeout fires `late_ms` late: 0 if on time, then proportional. */
 export function gracePeriodMs(late_ms: number): number {
   return late_ms > LATENESS_TOLERANCE_MS ? Math.min(10 * late_ms, GRACE_MS_MAX) : 0;
 }
 
-/** Runs `task` in `delay_ms` unless it is cancelled by what arrives until then, however late that is read. */
+/** Runs `task` after `delay_ms`. Input that arrived by then is read first, and can still cancel the timer. */
 export function startDeadline(scheduler: Scheduler, delay_ms: number, task: () => void): Timer {
   const due_ms = scheduler.now() + delay_ms;
   let isCancelled = false;

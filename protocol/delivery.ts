@@ -1,15 +1,14 @@
 /**
- * Receipts: what a worker shows to say what has become of a message, as a text that people can copy. `s7.jobs.1042.2` is the second delivery of
- * message 1042 of the queue `jobs`, which is in shard s7. One word in a shell, whatever the name of the queue.
+ * Formats and parses receipts, with which workers settle deliveries. `s7.jobs.1042.2` is delivery 2 of message 1042 of
+ * the queue `jobs` in shard s7. A receipt needs no shell quoting, whatever the queue's name.
  */
 
-/** One delivery of a message. */
 export interface DeliveryReceipt {
-  /** The shard of its queue. */
+  /** The shard that stores the queue. */
   readonly group: string;
   readonly queue: string;
   readonly id: number;
-  /** 1 for the first time that it was given to somebody. */
+  /** The delivery number: 1 for the message's first delivery. */
   readonly delivery: number;
 }
 
@@ -17,7 +16,6 @@ export function formatReceipt({ group, queue, id, delivery }: DeliveryReceipt): 
   return `${group}.${encodeURIComponent(queue).replace(SHELL_SPECIAL_CHARS, percentEncode)}.${id}.${delivery}`;
 }
 
-/** The delivery of a receipt; undefined for what is none. */
 export function parseReceipt(text: string): DeliveryReceipt | undefined {
   const [, group = '', name = '', id, delivery] = RECEIPT_PATTERN.exec(text) ?? [];
   try {
@@ -29,7 +27,7 @@ export function parseReceipt(text: string): DeliveryReceipt | undefined {
 }
 
 const RECEIPT_PATTERN = /^(s\d{1,5})\.(.+)\.(\d{1,16})\.(\d{1,10})$/;
-/** What `encodeURIComponent` leaves as it is and a shell does not. */
+/** Characters that are special to a shell, but that `encodeURIComponent` does not escape. */
 const SHELL_SPECIAL_CHARS = /[!'()*~]/g;
 
 function percentEncode(char: string): string {

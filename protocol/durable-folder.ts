@@ -1,8 +1,8 @@
-/** Folders and names that a power cut does not take back. Synchronous: for what happens once, or where nobody waits. */
+/** Makes directory changes survive a power failure. Synchronous, so only for one-time or non-urgent work. */
 import { closeSync, fsyncSync, mkdirSync, openSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 
-/** Makes the names in a folder durable: of files that were made, renamed or removed. */
+/** Makes the creation, renaming and removal of files in a directory durable. */
 export function syncDirectory(path: string): void {
   const fd = openSync(path, 'r');
   try {
@@ -13,8 +13,8 @@ export function syncDirectory(path: string): void {
 }
 
 /**
- * Makes a folder and those above it that are missing, for this user alone, and their names durable. One after the other: asked for all of them,
- * Node tries for ever where the system takes no folder, as in /proc.
+ * Durably creates a directory and its missing parents, accessible only to this user. It creates one level at a time,
+ * because a recursive `mkdir` in Node.js loops forever where no directory can be created, as in /proc.
  */
 export function createDirectory(path: string): void {
   const directory = resolve(path);
@@ -24,7 +24,7 @@ export function createDirectory(path: string): void {
   try {
     mkdirSync(directory, { mode: 0o700 });
   } catch (error) {
-    // Another process may have been first.
+    // Another process may have created the directory first.
     if (!isDirectory(directory)) throw error;
   }
   syncDirectory(parent);

@@ -1,119 +1,113 @@
 /**
- * What the outside world hands in: time, deferral, sockets and randomness. Nodes and the client library reach none of these
- * by themselves, so one process can hold a whole simulated cluster. The real forms stand in tcp.ts.
+ * The interfaces for time, deferred tasks, sockets and randomness. Nodes and the client library access these only
+ * through `Env`, so one process can simulate a whole cluster. `realEnv` provides the real implementations.
  */
 
-/** A source of reproducible randomness. */
+/** A source of random numbers, which a simulation can make reproducible. */
 export interface Random {
-  /** The next integer, 0 to 2^32 - 1. */
   uint32(): number;
 }
 
-/** A pending one-shot timer. */
 export interface Timer {
   cancel(): void;
 }
 
-/** Monotonic time and the event loop. */
 export interface Scheduler {
-  /** Monotonic milliseconds with a fraction, those that the machine slept among them; only differences have a meaning. */
+  /** Monotonic time in fractional ms, including time spent suspended. Only differences are meaningful. */
   now(): number;
-  /** Runs `task` once, `delay_ms` or more from now. */
+  /** Runs `task` once, at least `delay_ms` from now. */
   after(delay_ms: number, task: () => void): Timer;
-  /** Runs `task` after the input that already waits has been read. */
+  /** Runs `task` after the input that is already pending has been read. */
   defer(task: () => void): void;
 }
 
-/** What a socket tells its owner. `close` comes exactly once, last, also for a connect that failed. */
+/** The callbacks of a socket's owner. `close` is called exactly once and last, even if connecting failed. */
 export interface SocketHandlers {
-  /** An outgoing connection is up. Never called for an accepted one: that is up already. `secret`: the secret for this node, if the network chose one. */
+  /** An outgoing (never an accepted) connection is open. `secret`: the network's choice for this node, if any. */
   open(secret?: Buffer): void;
   /** The DNS lookup for an outgoing connection has started (true) or ended (false). */
   resolving?(isResolving: boolean): void;
-  /** Bytes that arrived. The chunk is written over after the call: what is kept has to be copied. */
+  /** Receives incoming bytes. `chunk` is overwritten after the call, so copy any data that must be retained. */
   data(chunk: Buffer): void;
-  /** What was buffered after a `write` that returned false has left. */
+  /** The send buffer has emptied after a `write` that returned false. */
   drain(): void;
   close(error: Error | null): void;
 }
 
-/** One end of a TCP connection. */
 export interface Socket {
-  /** "host:port" of the other end. */
+  /** The "host:port" of the other end. */
   readonly remote: string;
   /**
-   * Of an accepted one: whether the other end has shown the certificate of a node. Known from the first byte that it sends on. Left out where there are
-   * no certificates: then nobody is asked who they are.
+   * For an accepted socket: true if the other end presented a node certificate. Valid from the first received byte.
+   * Absent without TLS, in which case there is no authentication.
    */
   readonly certified?: boolean;
-  /** Of an accepted one: it has begun to show who it is, and waits until this node has time for it. */
+  /** For an accepted socket: true while its TLS handshake is queued until this node has time for it. */
   readonly waits?: boolean;
-  /** Bytes accepted by `write` and not yet handed to the operating system. */
+  /** The number of bytes that `write` has accepted but not yet passed to the operating system. */
   buffered(): number;
-  /** Nothing that is written leaves any more, and `close` is about to be told. Left out where nobody can know that before. */
+  /** True if writes are no longer sent and `close` is imminent. Absent if the socket cannot know that early. */
   ended?(): boolean;
-  /** Queues bytes; false asks to wait for `drain`. Nobody may write to the buffer until `buffered` is 0. */
+  /** Queues bytes. False means: wait for `drain`. The caller must not modify `data` until `buffered` is 0. */
   write(data: Buffer): boolean;
-  /** Stops `data` until `resume`: the other end feels it as backpressure. */
+  /** Stops `data` events until `resume`, which applies backpressure to the other end. */
   pause(): void;
   resume(): void;
-  /** Sends what is queued, then closes. */
+  /** Sends the queued data, then closes the socket. */
   end(): void;
-  /** Closes at once. */
+  /** Closes the socket immediately, discarding queued data. */
   destroy(): void;
 }
 
-/** A listening port. */
 export interface Listener {
-  /** "host:port" as bound. */
+  /** The "host:port" that the listener is bound to. */
   readonly address: string;
   close(done: () => void): void;
 }
 
-/** By what nodes are known, where they show certificates. */
+/** How a client verifies the TLS certificates of nodes. */
 export interface TrustSettings {
-  /** For which their certificates have to be. */
+  /** The DNS name for which node certificates must be valid. */
   readonly name: string;
-  /** The trusted authorities, PEM. If '', the authorities of `secrets` are trusted. */
+  /** The trusted CA certificates, as PEM. If '', the CAs that `secrets` identify are trusted. */
   readonly ca: string;
-  /** If true, `ca` has an intermediate without its root. */
+  /** If true, `ca` has an intermediate certificate without its root. */
   readonly allowPartialTrustChain?: boolean;
-  /** The client's secrets, each with the ID of its authority in hexadecimal. */
+  /** The client's secrets, each with the ID of its CA in hexadecimal. */
   readonly secrets?: readonly { readonly authority: string; readonly text: string }[];
 }
 
-/** How a program shows who it is. */
+/** The credentials with which a client authenticates. */
 export interface ClientIdentity {
   readonly user: string;
   /** The secret for the next connection, as of the last successful `refresh`. Never throws. */
   secret(): Buffer;
-  /** Absent if the secret never changes. */
+  /** Where to reload the secret from. Absent if the secret never changes. */
   readonly source?: {
-    /** Reads the secret again, before each connection. Calls `done` once, possibly synchronously, unless cancelled. */
+    /** Reloads the secret before a connection. Calls `done` once, possibly synchronously, unless cancelled. */
     refresh(done: (error: Error | null) => void): Timer;
-    /** Why the secret is unavailable at the moment, or undefined if it is available. */
+    /** Why the secret is currently unavailable, or undefined if it is available. */
     readonly problem: string | undefined;
   };
   /** How to verify nodes, as of the last successful `refresh`; null without TLS. */
   readonly trust: TrustSettings | null;
 }
 
-/** How a connection begins, where there are certificates. */
 export interface TlsConnectOptions {
-  /** Without showing that of this node, for whoever is led elsewhere is no node. */
+  /** If true, the connection does not present this node's certificate, because it proxies a client. */
   readonly asNobody?: boolean;
-  /** By what the other end is known, for who finds it out in no other way. */
+  /** How to verify the other end, for a network that has no trust settings of its own. */
   readonly trust?: TrustSettings | null;
 }
 
-/** TCP, by "host:port" addresses. */
+/** TCP networking with "host:port" addresses. */
 export interface Network {
-  /** Left out where nobody has to log in. */
+  /** Absent if no authentication is needed. */
   readonly identity?: ClientIdentity;
   connect(address: string, handlers: SocketHandlers, options?: TlsConnectOptions): Socket;
   /**
-   * `accept` returns the handlers of a new connection. `done` gets the listener or why the port could not be had. Those for whom `isFirst` says so, by
-   * their "host:port", need not wait until others have shown who they are.
+   * `accept` returns the handlers for a new connection. `done` receives the listener, or the error from binding. If
+   * `hasPriority` is true for a remote "host:port", its TLS handshake goes ahead of the others.
    */
   listen(
     address: string,
@@ -123,7 +117,7 @@ export interface Network {
   ): void;
 }
 
-/** Everything that both a node and a client need from outside. */
+/** The external dependencies that both a node and a client need. */
 export interface Env {
   readonly scheduler: Scheduler;
   readonly network: Network;

@@ -1,40 +1,38 @@
 /**
- * The envelope of a command: who sent it, where it goes, which number it has, and the operation with its argument as opaque bytes.
- * The client writes it once; leader, log and followers pass the same bytes along and each node reads every one, so reader and writer
- * are written by hand for this one shape. The bytes are those of the array [1, group, session, ..., body] in MessagePack.
+ * The envelope of a command: its session, destination, sequence number, operation and encoded argument. The client
+ * encodes it once, and the leader, the log and the followers pass the same bytes along. Every node decodes every
+ * envelope, so the codec is hand-written. The format is the MessagePack array [1, group, session, ..., body].
  */
 import { bytes as bytesField, FieldError, text, u32, u53 } from './fields.js';
 import { LIMITS } from './limits.js';
 import { MsgpackReader } from './reader.js';
 import { ITEM_BYTES_MAX, MsgpackWriter } from './writer.js';
 
-/** First item of every envelope. */
 export const ENVELOPE_VERSION = 1;
 
-/** A command on its way to a group. */
 export interface Envelope {
   readonly group: string;
-  /** 0 for `session.open`, which has none yet. */
+  /** The session ID, or 0 for `session.open`. */
   readonly session: number;
-  /** Number of the command in the lane of its session and group: 1, 2, 3, ...; 0 without a session. */
+  /** The command's sequence number for its session and Raft group: 1, 2, 3, ...; 0 without a session. */
   readonly lane: number;
-  /** Every lane number up to this one has been answered to the client: those replies may be forgotten. */
+  /** The client has received all responses up to this sequence number, so replicas can drop their cached copies. */
   readonly confirmed: number;
-  /** From receipt on, ms: the leader refuses what it could not propose by then. */
+  /** The leader rejects the command if it cannot propose it within this time after receiving it. */
   readonly deadline_ms: number;
-  /** What it is about: a queue, a lock, a key; '' when the operation needs none. */
+  /** The name of the queue, lock or key that the command targets, or '' if the operation needs none. */
   readonly name: string;
-  /** "lock:token", or ''. */
+  /** The fencing token as "lock:token", or '' for none. */
   readonly fence: string;
-  /** On whose behalf, or ''. */
+  /** The principal on whose behalf the command is sent, or ''. */
   readonly principal: string;
-  /** Number of an operation (operations.ts). */
+  /** The number of an operation in `OPERATIONS`. */
   readonly operation: number;
-  /** Argument of the operation, encoded. */
+  /** The operation's argument, as MessagePack. */
   readonly body: Buffer;
 }
 
-/** The fields after the version, in the order in which they travel. */
+/** The envelope's fields after the version, in wire order. */
 export const ENVELOPE_FIELDS = {
   group: text(LIMITS.group_length_max),
   session: u53,
@@ -48,7 +46,7 @@ export const ENVELOPE_FIELDS = {
   body: bytesField(LIMITS.body_bytes_max),
 };
 
-/** The bytes of an envelope. @throws FieldError naming a field that is out of its bounds */
+/** @throws FieldError naming the field that is out of bounds */
 export function encodeEnvelope(envelope: Envelope): Buffer {
   checkEnvelope(envelope);
   const textLength = envelope.group.length + envelope.name.length + envelope.fence.length + envelope.principal.length;
@@ -73,8 +71,9 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
 }
 
 /**
- * The envelope in `bytes` from offset `from` on; its body shares their memory. Total: @throws FieldError for whatever is no envelope.
- * Accepts any MessagePack form of a number or length, as the codec does, not only the shortest.
+ * Decodes the envelope at offset `from`, accepting any MessagePack encoding of a number or length. The body shares
+ * memory with `bytes`.
+ * @throws FieldError for any other input
  */
 export function decodeEnvelope(bytes: Buffer, from = 0): Envelope {
   reader.openArray(bytes, from, ITEM_COUNT);
@@ -109,7 +108,7 @@ function checkEnvelope(envelope: Envelope): void {
   }
 }
 
-/** True when every field is within its bounds: what the fields' own checks find out one by one. */
+/** A faster equivalent of calling the `check` of every field. */
 function isWithinBounds(envelope: Envelope): boolean {
   return (
     isText(envelope.group, LIMITS.group_length_max) &&

@@ -18,7 +18,7 @@ const code = (definite: boolean, meaning: string, hint: string): ErrorCodeInfo =
  * `definite`. Codes are stable: a code never changes its meaning and is never reused.
  */
 export const CODES = {
-  // The connection. The node closes it after each of these.
+  // Connection errors. The node closes the connection after each of these.
   BAD_FRAME: code(
     true,
     'The received bytes are not a valid Concord protocol frame.',
@@ -106,7 +106,7 @@ export const CODES = {
     'Read responses as they arrive, or keep fewer requests in flight.',
   ),
 
-  // Where a command goes.
+  // Routing and availability errors.
   NOT_LEADER: code(
     true,
     'The node is not the leader of the Raft group.',
@@ -140,7 +140,7 @@ export const CODES = {
     'Retry the request. The client library normally does this automatically.',
   ),
 
-  // Time.
+  // Timeouts and cancellation.
   DEADLINE: code(
     true,
     'The request timed out before it was started.',
@@ -167,7 +167,7 @@ export const CODES = {
     'Check whether the operation took effect before you retry it with a new client, unless it is idempotent.',
   ),
 
-  // Sessions and lanes.
+  // Session and sequence number errors.
   SESSION_EXPIRED: code(
     false,
     'The session has expired and its cached responses are gone, so an earlier attempt of the command may have taken effect.',
@@ -194,7 +194,7 @@ export const CODES = {
     'The command had no effect. If you still need it, send it as a new command.',
   ),
 
-  // Commands.
+  // Errors of commands and queues.
   INVALID: code(
     true,
     'An argument or option is invalid.',
@@ -235,7 +235,7 @@ export const CODES = {
     'The message does not exist in the queue.',
     'The message may have been acknowledged or removed. queue.peek() lists the remaining messages.',
   ),
-  // Locks.
+  // Lock and semaphore errors.
   WOULD_BLOCK: code(
     true,
     'The lock or semaphore is not available immediately: other owners hold it or are waiting for it.',
@@ -286,7 +286,7 @@ export const CODES = {
     'The semaphore does not exist.',
     "Create it first: cluster.command('sem.set', [name, permits]).",
   ),
-  // Keys.
+  // Cache key errors.
   CONFLICT: code(
     true,
     'A conditional write failed: the key or file does not have the expected value or version.',
@@ -297,7 +297,7 @@ export const CODES = {
     'The shard has reached its limit on the number of cache keys.',
     'Delete keys that are no longer needed, or give keys an expiry.',
   ),
-  // Files.
+  // File errors.
   NO_SUCH_FILE: code(
     true,
     'The file, or the requested version of it, does not exist.',
@@ -333,7 +333,7 @@ export const CODES = {
     'A local file cannot be read or written.',
     "Check the file's path and permissions, and the free disk space.",
   ),
-  // Members.
+  // Cluster membership errors.
   NOT_FOUNDED: code(
     true,
     'The cluster has no members yet.',
@@ -365,7 +365,7 @@ export const CODES = {
     'Enable fault injection on the nodes, for example with startTestCluster({ faults: true }).',
   ),
 
-  // The terminal.
+  // Errors of the CLI and TUI.
   USAGE: code(true, 'The command line is invalid.', 'Run `help` for the usage.'),
   UNKNOWN_WORD: code(true, 'The command does not exist.', 'Run `help` to list the commands.'),
   UNKNOWN_NODE: code(true, 'The cluster has no node with this id.', 'Use the id of a node from cluster.members.'),
@@ -404,34 +404,25 @@ export function isErrorCode(text: string): text is ErrorCode {
   return Object.hasOwn(CODES, text);
 }
 
-/**
- * Additional data about an error, which depends on its code. For example, NOT_LEADER has
- * `{ leader: 'n2', address: '127.0.0.1:7102' }`.
- */
+/** Code-specific data about an error, such as `{ leader: 'n2', address: '127.0.0.1:7102' }` for NOT_LEADER. */
 export type ErrorDetails = Readonly<Record<string, unknown>>;
 
-/** The details that came with an error; none when somebody has sent anything else. */
+/** Returns the details of a received error, or `{}` if the sender sent something other than a map. */
 export function toErrorDetails(value: unknown): ErrorDetails {
   const isMap = typeof value === 'object' && value !== null && !Array.isArray(value) && !Buffer.isBuffer(value);
   return isMap ? (value as ErrorDetails) : {};
 }
 
-/** Marks the errors of every copy of the library in a process. */
+/** Marks the errors of every copy of the library in a process, so that `instanceof` recognizes them. */
 const ERROR_BRAND = Symbol.for('concord.error');
 
-/**
- * The error with which library calls fail. Branch on `code` and `definite`: the wording of `message` can change between
- * releases.
- */
+/** The error of all library calls. Branch on `code` and `definite`: `message` can change between releases. */
 export class ConcordError extends Error {
   /** Always `'ConcordError'`. */
   override readonly name = 'ConcordError';
   /** The stable error code, such as `TIMEOUT` or `QUEUE_FULL`. */
   readonly code: ErrorCode;
-  /**
-   * True if the request did not and will not take effect, so a retry cannot apply it twice. False if it may have taken
-   * effect.
-   */
+  /** True if the request did not and will not take effect, so a retry is safe. False if it may have taken effect. */
   readonly definite: boolean;
   /** Additional data about the error, such as the current `version` for CONFLICT. `{}` if there is none. */
   readonly details: ErrorDetails;
@@ -455,7 +446,7 @@ export class ConcordError extends Error {
 
   /** The recommended next step for the application. */
   get hint(): string {
-    // The catalogue speaks of a command that may have taken effect. A retry would only hit a bug again.
+    // The code's hint assumes that the command may have taken effect. After INTERNAL, a retry would hit the bug again.
     if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
       return 'The operation did not happen, so it is safe to retry.';
     return CODES[this.code].hint;
@@ -472,7 +463,6 @@ Object.defineProperty(ConcordError, Symbol.hasInstance, {
   },
 });
 
-/** True when a node refuses an operation because its release does not know it. */
 export function isUnknownCommand(error: unknown): boolean {
   return error instanceof ConcordError && error.code === 'UNKNOWN_COMMAND';
 }
@@ -487,7 +477,7 @@ const UNAVAILABLE_CODES: ReadonlySet<string> = new Set<ErrorCode>([
   'UNREACHABLE',
 ]);
 
-/** True if a Raft group is temporarily unavailable. Other errors, such as FORBIDDEN, fail a whole listing. */
+/** True if `error` means that a Raft group is temporarily unavailable. Any other error fails a whole listing. */
 export function isUnavailable(error: unknown): error is ConcordError {
   return error instanceof ConcordError && UNAVAILABLE_CODES.has(error.code);
 }

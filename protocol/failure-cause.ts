@@ -7,21 +7,21 @@ export type FailureCause = LinkFailure['cause'];
 const REJECTION_CAUSES: { readonly [C in ErrorCode]?: FailureCause } = {
   WRONG_CLUSTER: 'wrong_cluster',
   WRONG_NODE: 'wrong_node',
-  // Nodes authenticate with certificates only.
+  // Nodes authenticate to each other with certificates only.
   LOGIN_FAILED: 'certificate',
   TLS_NEEDED: 'certificate',
 };
 
-/** The cause of an error with which one node rejected the hello or welcome of another. */
+/** Classifies the error with which one node rejected the hello or welcome of another node. */
 export function classifyRejection({ code }: ConcordError): FailureCause {
   return REJECTION_CAUSES[code] ?? 'rejected';
 }
 
-/** The cause of an error of a socket that was not open yet. */
+/** Classifies an error that occurred before the socket was open. */
 export function classifySocketError({ code = '', syscall }: NodeJS.ErrnoException): FailureCause {
   if (syscall === 'getaddrinfo' || code === 'ENOTFOUND' || code.startsWith('EAI_')) return 'dns';
   if (code === 'ECONNREFUSED') return 'refused';
   if (code === 'ETIMEDOUT') return 'timeout';
-  // The operating system's codes are single words. All other errors come from the TLS handshake.
+  // Operating system error codes have no underscore. All other errors come from the TLS handshake.
   return /^E[A-Z]+$/.test(code) || code.startsWith('ERR_SOCKET') ? 'network' : 'certificate';
 }

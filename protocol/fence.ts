@@ -1,22 +1,20 @@
-/** A fence: the name of a lock and a token of it, "lock:token" as it travels and as people type it. */
+/** Parses and formats fences. A fence is a lock name with a fencing token, written as "lock:token". */
 import { LIMITS } from './limits.js';
 
-/** That of a holder, sent along with what the lock guards. */
+/** A lock holder sends its fence with each request that the lock protects. */
 export interface Fence {
   readonly lock: string;
-  /** 1 to 2^53 - 1; a later holder has a greater one. */
+  /** The fencing token, 1 to 2^53 - 1. A later holder has a higher token. */
   readonly token: number;
 }
 
-/** Told whoever wrote something else. */
 export const FENCE_RULE = 'a fence must be a lock name and its fencing token, such as deploy:4711';
 
-/** As `readFence` reads it. */
 export function formatFence({ lock, token }: Fence): string {
   return `${lock}:${token}`;
 }
 
-/** The fence in `text`, or undefined when it is none. Of several colons the last separates: the name of a lock may hold others. */
+/** Returns undefined if `text` is not a fence. The last colon is the separator, as a lock name can have colons. */
 export function parseFence(text: string): Fence | undefined {
   const colon = text.lastIndexOf(':');
   const digits = text.slice(colon + 1);

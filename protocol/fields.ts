@@ -1,16 +1,16 @@
-/** The types of message fields: each checks a decoded value before anything looks at it, and names what it expects. */
+/** The types of message fields. Each type validates a decoded value before use, and describes what it expects. */
 
 import type { ErrorCode } from './errors.js';
 
-/** A field's type. `check` returns the value, typed, or throws `FieldError`. */
+/** A field's type. `check` returns the typed value, or throws `FieldError`. */
 export interface Field<T> {
-  /** What the field holds, for documents and errors: "u32", "text up to 64". */
+  /** Describes the type in the reference and in errors, such as "u32" or "text up to 64". */
   readonly typeName: string;
-  /** Absent on a field with a hand-written check, which an operation's argument or result must not use. */
+  /** Absent on a field with a hand-written check. An operation's argument or result must not use such a field. */
   readonly shape?: FieldShape;
   /** True if `check` rejects some values that `shape` allows. */
   readonly hasExtraRules?: true;
-  /** What new requests can contain (bounds.ts). Required for each number and binary in an operation's argument. */
+  /** Limits the values in new requests. Required for each number and binary in an operation's argument. */
   readonly bound?: FieldBound;
   check(value: unknown): T;
 }
@@ -26,7 +26,7 @@ export type FieldShape =
   | { readonly kind: 'list'; readonly item: Field<unknown>; readonly max: number }
   | { readonly kind: 'tuple' | 'either'; readonly items: readonly Field<unknown>[] };
 
-/** The named range of a number or of a text's length, or the rule for an encoded value. */
+/** The named range of a number or of a string's length, or the rule for an encoded value. */
 export type FieldBound =
   | {
       readonly kind: 'range';
@@ -38,10 +38,9 @@ export type FieldBound =
     }
   | { readonly kind: 'value'; readonly name: string; readonly decoded_max: number };
 
-/** What a field's check found wrong. */
 export class FieldError extends Error {
   override readonly name = 'FieldError';
-  /** Set where that has a code of its own. */
+  /** A specific error code such as TOO_BIG, if the violation has one. */
   readonly code: ErrorCode | undefined;
 
   constructor(message: string, code?: ErrorCode) {
@@ -50,7 +49,6 @@ export class FieldError extends Error {
   }
 }
 
-/** The value that a field holds. */
 export type FieldValue<F> = F extends Field<infer T> ? T : never;
 
 function field<T>(typeName: string, shape: FieldShape, isValid: (value: unknown) => boolean): Field<T> {
@@ -64,21 +62,19 @@ function field<T>(typeName: string, shape: FieldShape, isValid: (value: unknown)
   };
 }
 
-/** An integer of 0 to 2^32 - 1. */
 export const u32 = field<number>(
   'u32',
   { kind: 'integer', min: 0, max: 0xffff_ffff },
   (value) => typeof value === 'number' && value >>> 0 === value,
 );
 
-/** An integer of 0 to 2^53 - 1: an index, a term, milliseconds of cluster time. */
+/** An integer from 0 to 2^53 - 1, such as a log index, a term or a cluster time in ms. */
 export const u53 = field<number>(
   'u53',
   { kind: 'integer', min: 0, max: Number.MAX_SAFE_INTEGER },
   (value) => typeof value === 'number' && Number.isSafeInteger(value) && value >= 0,
 );
 
-/** An integer of `from` to `to`. */
 export const between = (min: number, max: number): Field<number> =>
   field(
     `${min} to ${max}`,
@@ -86,23 +82,20 @@ export const between = (min: number, max: number): Field<number> =>
     (value) => typeof value === 'number' && Number.isSafeInteger(value) && value >= min && value <= max,
   );
 
-/** true or false. */
 export const flag = field<boolean>('flag', { kind: 'flag' }, (value) => typeof value === 'boolean');
 
-/** A string of at most `max` UTF-16 units. */
+/** A string of at most `max` UTF-16 code units. */
 export const text = (max: number): Field<string> =>
   field(`text up to ${max}`, { kind: 'text', max }, (value) => typeof value === 'string' && value.length <= max);
 
-/** One of these strings. */
 export const oneOf = <const T extends string>(...choices: readonly T[]): Field<T> =>
   field(choices.join(' or '), { kind: 'oneOf', choices }, (value) => choices.some((choice) => choice === value));
 
-/** As much of `value` as a field `text(max)` takes, with halves of surrogate pairs replaced: no encoder carries those. */
+/** Truncates `value` to fit a `text(max)` field, and replaces unpaired surrogates, which cannot be encoded. */
 export function clipText(value: string, max: number): string {
   return value.slice(0, max).replace(/\p{Surrogate}/gu, '\ufffd');
 }
 
-/** Bytes, at most `max`. */
 export const bytes = (max: number): Field<Buffer> =>
   withMaxLength(
     field(`bytes up to ${max}`, { kind: 'bytes', max }, (value) => Buffer.isBuffer(value)),
@@ -110,7 +103,7 @@ export const bytes = (max: number): Field<Buffer> =>
     'TOO_BIG',
   );
 
-/** What `one` holds, no longer than `max`; else its error has that code. */
+/** Limits the length of the values of `inner` to `max`. A longer value fails with the error `code`. */
 export function withMaxLength<T extends string | Buffer>(inner: Field<T>, max: number, code: ErrorCode): Field<T> {
   return {
     ...inner,
@@ -123,22 +116,20 @@ export function withMaxLength<T extends string | Buffer>(inner: Field<T>, max: n
   };
 }
 
-/** Any value that the guard lets through. */
+/** Any value that the decoder accepts. */
 export const any = field<unknown>('any', { kind: 'any' }, () => true);
 
-/** What `one` holds, or null. */
 export const orNull = <T>(inner: Field<T>): Field<T | null> => ({
   typeName: `${inner.typeName} or null`,
   shape: { kind: 'orNull', field: inner },
   check: (value) => (value === null ? null : inner.check(value)),
 });
 
-/** The specific code, such as TOO_BIG, for a new request that failed a field's check. Must not be used during apply. */
+/** The specific code, such as TOO_BIG, for a new request that failed a field's check. Must not be used in apply. */
 export function requestCodeOf(error: unknown): ErrorCode | undefined {
   return error instanceof FieldError ? (error.code ?? requestCodeOf(error.cause)) : undefined;
 }
 
-/** What one of these fields holds. */
 export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
   const typeName = `${a.typeName} or ${b.typeName}`;
   return {
@@ -150,7 +141,7 @@ export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
         try {
           return candidate.check(value);
         } catch (error) {
-          // It may be the other.
+          // The value may still match the other field.
           if (requestCodeOf(error) !== undefined) cause = error;
         }
       }
@@ -160,10 +151,9 @@ export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
   };
 }
 
-/** A field that documents call by a name of its own. */
+/** Returns a field that the reference and error messages call `name`. */
 export const named = <T>(name: string, inner: Field<T>): Field<T> => ({ ...inner, typeName: name });
 
-/** A list of at most `max` items of one type. */
 export function list<T>(item: Field<T>, max: number): Field<T[]> {
   const typeName = `list of ${item.typeName}, up to ${max}`;
   return {
@@ -177,7 +167,6 @@ export function list<T>(item: Field<T>, max: number): Field<T[]> {
   };
 }
 
-/** A fixed sequence of fields. */
 export function tuple<const F extends readonly Field<unknown>[]>(
   ...items: F
 ): Field<{ [I in keyof F]: FieldValue<F[I]> }> {

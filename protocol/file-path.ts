@@ -1,7 +1,7 @@
-/** What can be the path of a file: only a key to Concord, but a place to whoever copies files out, so nothing in it may lead anywhere else. */
+/** Validates file paths. To Concord a path is only a key, but exporting files to a disk must not allow traversal. */
 import { FILE_SERVICE } from './services/files.js';
 
-/** Why `path` cannot be one, as the end of a sentence that begins with it; undefined when it can. */
+/** Why `path` is invalid, as the rest of a sentence that starts with the path. Undefined if it is valid. */
 export function findPathProblem(path: string): string | undefined {
   const { value: bytes_max } = FILE_SERVICE.limits.path_bytes_max;
   if (path === '') return 'is empty';

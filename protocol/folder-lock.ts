@@ -1,15 +1,15 @@
 /**
- * One process a folder: two that write to one log would destroy it. Whoever has a folder listens on a socket in it. The kernel finds that
- * socket by its file, so it answers through every path to the folder and in every container that mounts it, and it answers no more once
- * its process has ended, however it ended. Nothing has to be cleaned up after a crash or a power cut.
+ * Locks a directory for one process, because two writers would corrupt the log. The owner listens on a Unix socket in
+ * the directory. The socket is reachable through every path and in every container that mounts the directory, and it
+ * stops accepting when its process ends in any way, so a crash or power failure needs no cleanup.
  *
- * Its name has a number that only rises, `node.7.lock`, and the newest one counts. To take over from a dead process is to make the next
- * number, which the file system lets one process do: there is no moment at which a stale lock is removed and two could believe to have
- * made the new one. The newest file is never removed, not even by the process that leaves: its number must not come again. A process that
- * ends as it should leaves a plain file in place of the socket: then the folder can be copied by tools that copy no sockets.
+ * The socket's name has an increasing number, as in `node.7.lock`, and the highest number is the lock. To take over
+ * from a dead owner, a process creates the next number, which the file system allows only one process to do. This
+ * avoids the race of removing a stale lock. The newest file is never removed, even on exit, because its number must not
+ * be reused. On a clean exit the owner replaces the socket with a regular file, for tools that cannot copy sockets.
  *
- * Some file systems hold no sockets, and a full one holds no new ones. So there is a guard besides: on Linux a name in the kernel, seen by the
- * processes that share a network with this one; elsewhere a file that is locked as it is opened.
+ * Some file systems do not support sockets, and a full one cannot create any, so there is also a guard lock: on Linux
+ * an abstract socket, which is visible within one network namespace; elsewhere a file that is locked on open.
  */
 import { randomBytes } from 'node:crypto';
 import {
@@ -29,22 +29,21 @@ import { connect, createServer } from 'node:net';
 import { resolve as absolute, join } from 'node:path';
 import { ConcordError } from './errors.js';
 
-/** The kernel takes paths of sockets of 103 bytes and more (macOS); this leaves room for the name of the file. */
+/** Socket paths are limited to 103 bytes on macOS, and slightly more elsewhere. This leaves space for the file name. */
 const DIRECTORY_PATH_BYTES_MAX = 64;
 
 const IS_LINUX = process.platform === 'linux';
 
-/** Of <fcntl.h> on macOS and the BSDs, as `flock` does it; Linux has no such flag. */
+/** From <fcntl.h> on macOS and the BSDs: opens a file with an exclusive `flock`. Linux has no such flag. */
 const O_EXLOCK = 0x20;
 
-/** What this process has until it ends, or gives it back. */
 interface GuardLock {
   close(): void;
 }
 
 /**
- * Takes a folder that exists for this process, which keeps it to its end. False when another process has it. `name` tells locks of one
- * folder apart. @throws ConcordError START_FAILED when nothing would keep others out
+ * Locks an existing directory until this process exits, or returns false if another process holds the lock `name`.
+ * @throws ConcordError START_FAILED if no kind of lock can be created
  */
 export async function lockDirectory(directory: string, name: string): Promise<boolean> {
   const guard = IS_LINUX
@@ -52,7 +51,7 @@ export async function lockDirectory(directory: string, name: string): Promise<bo
     : tryLockFile(join(directory, `${name}.guard.lock`));
   if (guard === 'taken') return false;
   const ownsSocket = await withShortPath(directory, (path) => acquireNextLock(path, name));
-  // Where there can be no socket the guard has to do.
+  // If the directory cannot hold a socket, the guard lock alone must suffice.
   if (ownsSocket === null && guard === null) {
     const reason =
       'a lock file cannot be created there, so nothing would stop a second process from writing to the same data';
@@ -67,20 +66,19 @@ export async function lockDirectory(directory: string, name: string): Promise<bo
   return isAcquired;
 }
 
-/** True while a process has the folder. */
 export async function isDirectoryLocked(directory: string, name: string): Promise<boolean> {
   if (IS_LINUX && (await isListening(abstractSocketName(directory, name)))) return true;
   return withShortPath(directory, (path) => isListening(lockFilePath(path, name, newestLockNumber(path, name))));
 }
 
-/** True when this process has the newest socket now; null when there can be none in this folder. */
+/** Returns true if this process now owns the newest lock socket, or null if the directory cannot hold a socket. */
 async function acquireNextLock(directory: string, name: string): Promise<boolean | null> {
   if (await isListening(lockFilePath(directory, name, newestLockNumber(directory, name)))) return false;
   const tempPath = join(directory, `${name}.${randomBytes(6).toString('hex')}.draft`);
   const server = await tryListen(tempPath);
   if (server === null || server === 'taken') return null;
   try {
-    // Goes round again only when another process got further in the meantime.
+    // The loop repeats only if another process has concurrently created a newer lock.
     for (;;) {
       const newest = newestLockNumber(directory, name);
       if (await isListening(lockFilePath(directory, name, newest))) {
@@ -89,7 +87,7 @@ async function acquireNextLock(directory: string, name: string): Promise<boolean
       }
       const lockPath = lockFilePath(directory, name, newest + 1);
       if (!tryLink(tempPath, lockPath)) continue;
-      // Others may have come and gone since the newest number was read: then this one is of the past and means nothing.
+      // Other owners may have come and gone since the newest number was read. Then this lock file is stale.
       if (newestLockNumber(directory, name) === newest + 1) break;
       rmSync(lockPath, { force: true });
     }
@@ -101,19 +99,19 @@ async function acquireNextLock(directory: string, name: string): Promise<boolean
   }
 }
 
-/** When this process ends as it should, a plain file takes the place of its socket, to which nobody can connect either. */
+/** On a clean exit, replaces the lock socket with a regular file, which also refuses connections. */
 function replaceSocketOnExit(path: string): void {
   const inode = inodeOf(path);
   if (inode === null) return;
   process.once('exit', (code) => {
-    // The folder may have been moved, and another stand there.
+    // The directory may have been moved, and another one created at its path.
     if (code !== 0 || inodeOf(path) !== inode) return;
     const tempPath = `${path}.draft`;
     try {
       writeFileSync(tempPath, '');
       renameSync(tempPath, path);
     } catch {
-      // On a full disk the socket stays: it says the same.
+      // On a full disk the dead socket stays, which also means unlocked.
       rmSync(tempPath, { force: true });
     }
   });
@@ -123,7 +121,7 @@ function inodeOf(path: string): bigint | null {
   return statSync(path, { bigint: true, throwIfNoEntry: false })?.ino ?? null;
 }
 
-/** Listens there as long as this process lives, without keeping it alive. null when that cannot be done there. */
+/** Listens on `path` until the process exits, without keeping it alive. Returns null if that is not possible. */
 function tryListen(path: string): Promise<GuardLock | 'taken' | null> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());
@@ -133,7 +131,7 @@ function tryListen(path: string): Promise<GuardLock | 'taken' | null> {
   });
 }
 
-/** Opens a file that only one process at a time has open so. null when that cannot be done there. */
+/** Opens a file with an exclusive lock. Returns null if that is not possible. */
 function tryLockFile(path: string): GuardLock | 'taken' | null {
   try {
     const fd = openSync(path, constants.O_RDONLY | constants.O_CREAT | constants.O_NONBLOCK | O_EXLOCK, 0o600);
@@ -143,7 +141,7 @@ function tryLockFile(path: string): GuardLock | 'taken' | null {
   }
 }
 
-/** True when a process listens there, even one that stands still. @throws Error when that cannot be told */
+/** True if a process listens on `path`, even a paused one. @throws Error if that cannot be determined */
 function isListening(path: string): Promise<boolean> {
   return new Promise((resolve, reject) => {
     const socket = connect(path);
@@ -154,18 +152,18 @@ function isListening(path: string): Promise<boolean> {
     socket.once('error', (error) => {
       const code = errorCodeOf(error);
       if (code === 'ECONNREFUSED' || code === 'ENOENT' || code === 'ENOTSOCK') resolve(false);
-      // More wait to be let in than the kernel keeps.
+      // EAGAIN means that a process is listening, but its backlog is full.
       else if (code === 'EAGAIN') resolve(true);
       else reject(error);
     });
   });
 }
 
-/** Gives `task` a path to the folder that is short enough for sockets. */
+/** Calls `task` with a path to the directory that is short enough for Unix sockets. */
 async function withShortPath<T>(directory: string, task: (path: string) => Promise<T>): Promise<T> {
   if (Buffer.byteLength(directory) <= DIRECTORY_PATH_BYTES_MAX) return task(directory);
   if (!IS_LINUX) {
-    // Not among the temporary files of this user, which macOS has under a long path too.
+    // The user's temporary directory is not used, because its path on macOS is long too.
     const link = `/tmp/concord-${randomBytes(6).toString('hex')}`;
     symlinkSync(absolute(directory), link);
     try {
@@ -182,13 +180,13 @@ async function withShortPath<T>(directory: string, task: (path: string) => Promi
   }
 }
 
-/** The same for every path to the folder. */
+/** Derived from the device and inode, so that every path to the directory gives the same name. */
 function abstractSocketName(directory: string, name: string): string {
   const { dev, ino } = statSync(directory, { bigint: true });
   return `\0concord-${name}-${dev}-${ino}`;
 }
 
-/** Gives a file a second name in one step. False when there is a file of that name. */
+/** Atomically creates a hard link. Returns false if `name` already exists. */
 function tryLink(path: string, name: string): boolean {
   try {
     linkSync(path, name);
@@ -203,7 +201,7 @@ function newestLockNumber(directory: string, name: string): number {
   return listLockNumbers(directory, name).at(-1) ?? 0;
 }
 
-/** Numbers of the locks that were taken in a folder, ascending. */
+/** The numbers of the lock files in a directory, in ascending order. */
 function listLockNumbers(directory: string, name: string): number[] {
   const parsed = readdirSync(directory).map((file) => {
     const [prefix, number = '', suffix, ...rest] = file.split('.');

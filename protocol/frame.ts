@@ -1,41 +1,39 @@
-/** Frames: a u32 big-endian length, then that many bytes of body. Takes them out of a stream of chunks and puts them into one buffer. */
+/** Decodes and writes frames. A frame is a big-endian u32 length, followed by a body of that many bytes. */
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
 import { copyBytes } from './writer.js';
 
-/** Bytes of the length in front of a body. */
 export const FRAME_HEADER_BYTES = 4;
 
-/** First allocation for a body that comes in pieces: what has only been claimed costs nothing. */
+/** The first allocation for a fragmented body, so that a length that is only declared costs little memory. */
 const INITIAL_BODY_BYTES = 65_536;
 
-/** Shorter bytes are copied sooner than written by themselves. */
+/** For shorter data, a copy is faster than a separate socket write. */
 const ZERO_COPY_BYTES_MIN = 32_768;
 
-/** First and largest capacity that a writer starts a flush with. */
+/** The minimum and maximum initial capacity of a writer's buffer for one flush. */
 const FLUSH_BYTES_MIN = 512;
 const FLUSH_BYTES_MAX = 65_536;
 
-/** Node takes shorter Buffers from common memory, and asks the system for each longer one. */
+/** Node.js allocates shorter Buffers from a shared pool, and each longer one from the system. */
 const POOLED_BYTES_MIN = 4096;
-/** Most buffers of larger flushes that the process keeps. */
 const POOLED_BUFFERS_MAX = 8;
 
 /**
- * Buffers of larger flushes that have left, for whichever writer needs one next. New memory takes several times as long as the copy into it, and a buffer for
- * each connection would be kept by idle ones too.
+ * Buffers of completed large flushes, for reuse by any writer. Allocating takes several times as long as the copy, and
+ * with one buffer per connection, idle connections would hold memory too.
  */
 const bufferPool: Buffer[] = [];
 
-/** Reads a body where it lies, in `chunk` from `start` to `end`, and keeps no hold on that memory; false when it wants a body of its own. */
+/** Reads a frame body in `chunk` without retaining that memory. Returns false if it needs a copy of the body. */
 export type ReadInPlace = (chunk: Buffer, start: number, end: number) => boolean;
 
 /**
- * Takes frames out of a byte stream, however it is cut. The work is linear in the bytes pushed: nothing is looked at twice.
- * For a body of which less than 64 KiB have arrived no more than those are kept ready.
+ * Extracts frames from a byte stream that is split at arbitrary points, in time linear in the number of bytes. It
+ * allocates at most 64 KiB for a body until more than that has arrived.
  */
 export class FrameDecoder {
-  /** Largest body accepted, bytes. It may be changed at any time, also from within `onBody`, and counts from the next head on. */
+  /** The maximum body size in bytes. A change, even from within `onBody`, applies from the next frame header. */
   limit: number;
   #headerBytes = 0;
   #bodyLength = 0;
@@ -47,15 +45,14 @@ export class FrameDecoder {
     this.limit = limit;
   }
 
-  /** True if a part of a frame has arrived. */
   get isMidFrame(): boolean {
     return this.#headerBytes > 0;
   }
 
   /**
-   * Calls `onBody` with each body that `chunk` completes, in order, in memory of its own. What lies whole in the chunk `readInPlace` is asked
-   * to read first: for a short message a copy is much of the work. Returns what is wrong with the bytes (BAD_FRAME, FRAME_TOO_BIG): the
-   * decoder is of no use from then on and gives the same error again.
+   * Calls `onBody` with a copy of each body that `chunk` completes, in order. A body that lies entirely in `chunk` is
+   * offered to `readInPlace` first, because copying is much of the cost of a short message. Returns BAD_FRAME or
+   * FRAME_TOO_BIG for invalid input, and then returns that error on every later call.
    */
   push(chunk: Buffer, onBody: (body: Buffer) => void, readInPlace?: ReadInPlace): ConcordError | null {
     let offset = 0;
@@ -107,7 +104,7 @@ export class FrameDecoder {
   #appendToBody(chunk: Buffer, start: number, end: number): void {
     const filled = this.#filled + end - start;
     if (this.#body === null || filled > this.#body.length) {
-      // Who has sent that much is believed the rest: growing by steps would copy a large body over and over.
+      // After this much data, trust the declared length: growing in steps would copy a large body repeatedly.
       const capacity = filled > INITIAL_BODY_BYTES ? this.#bodyLength : INITIAL_BODY_BYTES;
       const larger = Buffer.allocUnsafe(Math.min(this.#bodyLength, capacity));
       this.#body?.copy(larger, 0, 0, this.#filled);
@@ -125,21 +122,21 @@ export class FrameDecoder {
   }
 }
 
-/** Gathers frames into one buffer, to be written at once; only long bytes stay where they are, and go between two of them. */
+/** Coalesces frames into one buffer for a single write. Large payloads are not copied, but become separate parts. */
 export class FrameWriter {
-  /** What stands in front of the present buffer. */
+  /** The finished parts that precede the current buffer. */
   #parts: Buffer[] = [];
   #partBytes = 0;
   #buffer: Buffer | null = null;
   #used = 0;
   #initialCapacity = FLUSH_BYTES_MIN;
-  /** Memory of the last flush, where that was a small one, and the part of it that was taken. */
+  /** The buffer of the last flush, if it was small, and the view of it that was returned. */
   #smallBuffer: Buffer | null = null;
   #smallView: Buffer | null = null;
-  /** Memory of the last flush, where it may become a spare. */
+  /** The buffer of the last flush, if it qualifies for the buffer pool. */
   #poolCandidate: Buffer | null = null;
 
-  /** Bytes gathered since the last `take`. */
+  /** The number of bytes added since the last `take`. */
   get bytes(): number {
     return this.#partBytes + this.#used;
   }
@@ -151,17 +148,17 @@ export class FrameWriter {
     this.end(this.position + body.copy(buffer, this.position));
   }
 
-  /** Begins a frame whose body, of at most `bytes_max`, the caller puts into the buffer from `position` on. Nothing is added before `end`. */
+  /** Begins a frame. The caller writes up to `bytes_max` into the result at `position`, then calls `end`. */
   begin(bytes_max: number): Buffer {
     return this.#reserve(FRAME_HEADER_BYTES + bytes_max);
   }
 
-  /** Where the body of the next frame goes. */
+  /** The offset at which the next frame's body starts. */
   get position(): number {
     return this.#used + FRAME_HEADER_BYTES;
   }
 
-  /** Adds the frame that was begun, its body ending before `end`. @throws ConcordError FRAME_TOO_BIG, and nothing is added */
+  /** Adds the begun frame, whose body ends at `end`. @throws ConcordError FRAME_TOO_BIG, and nothing is added */
   end(end: number): void {
     const length = end - this.position;
     checkLength(length);
@@ -169,10 +166,7 @@ export class FrameWriter {
     this.#used = end;
   }
 
-  /**
-   * Adds a frame whose body is these three. `middle` is not copied unless it is short: nobody may write to it from here on.
-   * @throws ConcordError FRAME_TOO_BIG, and nothing is added
-   */
+  /** Like `add`, for a body in three parts. A long `middle` is not copied, so the caller must not modify it. */
   addZeroCopy(before: Buffer, middle: Buffer, after: Buffer): void {
     const length = before.length + middle.length + after.length;
     checkLength(length);
@@ -193,11 +187,11 @@ export class FrameWriter {
     if (after.length > 0) this.#used = after.copy(this.#reserve(after.length));
   }
 
-  /** Hands over what was gathered, in its parts; nothing writes to them before `reuse`. */
+  /** Removes and returns the pending bytes as a list of buffers, which stay unchanged until `reuse`. */
   takeParts(): Buffer[] {
     const parts = this.#parts;
     const rest = this.#takeBuffer();
-    // Mostly all is in one: to push it onto an empty array would make room for many.
+    // There is usually one buffer, and pushing it onto an empty array would allocate space for many.
     if (parts.length === 0) return rest === null ? [] : [rest];
     if (rest !== null) parts.push(rest);
     this.#parts = [];
@@ -205,7 +199,7 @@ export class FrameWriter {
     return parts;
   }
 
-  /** Nobody reads any more what was taken: its memory may be written to again. */
+  /** Declares that the bytes taken so far have been sent, so that their memory can be overwritten. */
   reuse(): void {
     this.#buffer ??= this.#smallBuffer;
     if (this.#poolCandidate === null) return;
@@ -213,7 +207,7 @@ export class FrameWriter {
     this.#poolCandidate = null;
   }
 
-  /** The same in one piece; null when that is nothing. */
+  /** Removes and returns the pending bytes as one buffer, or null if there are none. */
   take(): Buffer | null {
     const [first = null, ...others] = this.takeParts();
     return first === null || others.length === 0 ? first : Buffer.concat([first, ...others]);
@@ -222,7 +216,7 @@ export class FrameWriter {
   #takeBuffer(): Buffer | null {
     if (this.#buffer === null || this.#used === 0) return null;
     const buffer = this.#buffer;
-    // Many answers are as long as the one before.
+    // Reuse the previous view, because many responses have the same length as the previous one.
     const previousView = buffer === this.#smallBuffer ? this.#smallView : null;
     const view = previousView?.length === this.#used ? previousView : buffer.subarray(0, this.#used);
     const isSmall = buffer.length === FLUSH_BYTES_MIN;
@@ -250,7 +244,7 @@ export class FrameWriter {
 }
 
 function allocateBuffer(bytes: number): Buffer {
-  // What is kept for the next flush must not hold on to the memory that Node shares out.
+  // A small buffer is retained for the next flush, so it must not pin a slab of the shared Node.js pool.
   if (bytes === FLUSH_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
   const index = bytes < POOLED_BYTES_MIN ? -1 : bufferPool.findLastIndex(({ length }) => length >= bytes);
   return index < 0 ? Buffer.allocUnsafe(bytes) : (bufferPool.splice(index, 1)[0] as Buffer);

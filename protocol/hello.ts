@@ -1,4 +1,4 @@
-/** The first message each way on a connection: who is there, whether the two understand each other, and what may follow. */
+/** Validates the first message in each direction (hello and welcome), and decides which messages may follow. */
 import { ConcordError, isErrorCode, toErrorDetails } from './errors.js';
 import {
   MESSAGES,
@@ -10,15 +10,13 @@ import {
   type SenderRole,
 } from './messages.js';
 
-/** What a connection is for, as a hello says it. */
 export type ConnectionRole = 'client' | 'peer';
 
-/** True for the roles there are. */
 function isRole(role: string): role is ConnectionRole {
   return role === 'client' || role === 'peer';
 }
 
-/** The hello in a decoded first message, or why it is refused: VERSION, HELLO_EXPECTED, BAD_MESSAGE. */
+/** Returns the hello in a decoded first message, or the error VERSION, HELLO_EXPECTED or BAD_MESSAGE. */
 export function parseHello(decoded: unknown): MessageOf<'hello'> | ConcordError {
   const message = parseFirstMessage(decoded, 'hello');
   if (message instanceof ConcordError) return message;
@@ -32,7 +30,7 @@ export function parseHello(decoded: unknown): MessageOf<'hello'> | ConcordError 
   return message;
 }
 
-/** The welcome or refusal in a decoded first answer, or what is wrong with it: VERSION, HELLO_EXPECTED, BAD_MESSAGE. */
+/** Returns the `welcome` or `refused` response to a hello, or the error VERSION, HELLO_EXPECTED or BAD_MESSAGE. */
 export function parseWelcome(decoded: unknown): MessageOf<'welcome'> | MessageOf<'refused'> | ConcordError {
   const message = parseFirstMessage(decoded, 'welcome');
   if (message instanceof ConcordError || message.kind === 'welcome' || message.kind === 'refused') return message;
@@ -49,7 +47,7 @@ function parseFirstMessage(decoded: unknown, kind: 'hello' | 'welcome'): Message
   }
 }
 
-/** Hello and welcome keep number and version in their place for ever, so that any two versions can tell each other apart. */
+/** Hello and welcome always start with their number and version, so that any two versions can detect a mismatch. */
 function findVersionError(decoded: unknown, kind: 'hello' | 'welcome'): ConcordError | null {
   if (!Array.isArray(decoded) || decoded[0] !== MESSAGES[kind].number) return null;
   const remoteVersion: unknown = decoded[1];
@@ -60,12 +58,12 @@ function findVersionError(decoded: unknown, kind: 'hello' | 'welcome'): ConcordE
   );
 }
 
-/** True when a side may send `kind` once hello is done, its messages being those of `sender`. */
+/** True if a side with the role `sender` may send a message of `kind` after the handshake. */
 export function isAllowedAfterHello(kind: MessageName, sender: SenderRole): boolean {
   return MESSAGES[kind].sender === sender || kind === 'ping' || kind === 'pong' || kind === 'refused';
 }
 
-/** A `refused` message as an error. A code that this version does not know becomes INTERNAL and stays in the text. */
+/** Converts a `refused` message to an error. An unknown code becomes INTERNAL, and is kept in the message text. */
 export function errorFromRefused(message: MessageOf<'refused'>): ConcordError {
   const details = toErrorDetails(message.details);
   if (isErrorCode(message.code)) return new ConcordError(message.code, message.message, { details });

@@ -1,6 +1,6 @@
 /** Counts values in fixed buckets that widen with the value. Recording a value allocates no memory. */
 
-/** Larger values count as this. */
+/** Larger values are clamped to this maximum. */
 const VALUE_MAX = 2 ** 32 - 1;
 /** The upper bounds of the buckets that metrics export. */
 const EXPORTED_BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
@@ -14,15 +14,14 @@ export interface BucketLayout {
 
 const METRIC_LAYOUT: BucketLayout = { stepBits: 3, offset: 1 };
 
-/** How values were spread. */
 export interface Distribution {
   readonly count: number;
   readonly sum: number;
-  /** The value that the fraction `q` (0 to 1) of all values does not exceed. 0 when there is none. */
+  /** The value that the fraction `q` (0 to 1) of all values does not exceed, or 0 if there are no values. */
   quantile(q: number): number;
 }
 
-/** A histogram of integers up to 2^32 - 1, which it reports in a larger unit. */
+/** A histogram of integers up to 2^32 - 1, which it can report in a larger unit. */
 export class Histogram implements Distribution {
   readonly #perUnit: number;
   readonly #layout: BucketLayout;
@@ -63,7 +62,7 @@ export class Histogram implements Distribution {
     this.#max = 0;
   }
 
-  /** Never below the exact quantile, and above it by at most the width of one bucket. */
+  /** The estimate is never below the exact quantile, and above it by at most the width of one bucket. */
   quantile(q: number): number {
     const rank = Math.max(1, Math.ceil(q * this.#count));
     let cumulative = 0;
@@ -74,7 +73,7 @@ export class Histogram implements Distribution {
     return 0;
   }
 
-  /** How many values were at most each of some bounds, ascending; the last bound is Infinity. */
+  /** The cumulative count for each upper bound, in ascending order. The last bound is Infinity. */
   buckets(): [bound: number, count: number][] {
     const rows: [number, number][] = [];
     let cumulative = 0;
@@ -101,13 +100,12 @@ export class Histogram implements Distribution {
   }
 }
 
-/** A histogram of durations, told in seconds. */
+/** A histogram of durations, which it reports in seconds. */
 export class DurationHistogram extends Histogram {
   constructor() {
     super(1_000_000);
   }
 
-  /** Adds a duration. */
   recordMs(ms: number): void {
     this.record(ms * 1000);
   }

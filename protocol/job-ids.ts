@@ -1,12 +1,11 @@
-/** The bitmap with which one `purged` or `redriven` event covers many jobs. Bit n stands for the event's id plus n. */
+/** The bitmap with which one `purged` or `redriven` event covers many jobs. Bit n represents the event's ID plus n. */
 import type { JobEvent } from './services/queues.js';
 
-/** True if an event's value is a bitmap of job ids. */
 export function hasIdBitmap(event: JobEvent | undefined, value: Buffer | null): value is Buffer {
   return value !== null && (event === 'purged' || event === 'redriven');
 }
 
-/** `ids` must be ascending and not empty. The bitmap is relative to the first of them. */
+/** `ids` must be ascending and not empty. The bitmap is relative to the first ID. */
 export function encodeIdBitmap(ids: readonly number[]): Buffer {
   const firstId = ids[0] as number;
   const bitmap = Buffer.alloc((((ids.at(-1) as number) - firstId) >>> 3) + 1);

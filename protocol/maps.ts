@@ -17,13 +17,11 @@ export function addCount<K>(counts: Map<K, number>, key: K, delta: number): void
   else counts.set(key, count);
 }
 
-/** Deletes the key that was inserted first. */
 export function deleteOldest<K>(collection: Map<K, unknown> | Set<K>): void {
   const [oldest] = collection.keys();
   if (oldest !== undefined) collection.delete(oldest);
 }
 
-/** Keeps the most recently used values. */
 export class LruCache<T> {
   readonly #capacity: number;
   readonly #values = new Map<string, T>();

@@ -9,7 +9,7 @@ import { isAddress } from './address.js';
 import { LIMITS } from './limits.js';
 import { NODE_CONFIG_FILE } from './settings.js';
 
-/** Apart from its data, the service can write only to this directory. */
+/** Apart from its data directory, the system service can write only to the `certificates` directory. */
 export const MEMBER_ADDRESSES_FILE = join(dirname(NODE_CONFIG_FILE), 'certificates', 'members.txt');
 
 /** Returns no addresses if the file is missing or unreadable. */

@@ -1,6 +1,6 @@
 /**
- * The catalogue of messages. A message travels as one MessagePack array: its number, then its fields in the order given here.
- * Whoever receives one checks it against this catalogue before looking at it. The text form is in docs/reference.md.
+ * The schema of all protocol messages. A message is one MessagePack array: its number, then its fields in the order
+ * declared here. The receiver validates each message against this schema before use. See also docs/reference.md.
  */
 import {
   any,
@@ -19,10 +19,10 @@ import {
 import { LIMITS } from './limits.js';
 import { FILE_DURABILITY_LEVELS, FILE_SERVICE, HASH_FIELD } from './services/files.js';
 
-/** Version of the protocol, carried in every hello. Peers and clients of another version are refused. */
+/** Sent in every hello. Peers and clients with another protocol version are refused. */
 export const PROTOCOL_VERSION = 1;
 
-/** Who may send a message: `both` before or after hello by anyone, `client`, `node` (to a client), or `peer` (node to node). */
+/** Who may send a message: `both` (either side), `client`, `node` (to a client) or `peer` (node to node). */
 export type SenderRole = 'both' | 'client' | 'node' | 'peer';
 
 interface MessageSchema<F extends Record<string, Field<unknown>>> {
@@ -39,9 +39,8 @@ function message<const F extends Record<string, Field<unknown>>>(
   return { number, sender, fields };
 }
 
-/** Skipped log entries that a node remembers. */
+/** The maximum number of skipped log entries that a node remembers. */
 export const SKIPPED_ENTRIES_MAX = 512;
-/** Maximum number of sessions in an `overdue` message. */
 export const OVERDUE_SESSIONS_MAX = 10_000;
 
 const id = text(LIMITS.id_length_max);
@@ -50,12 +49,15 @@ const correlation = u32;
 const key = text(LIMITS.name_length_max);
 const members = list(tuple(id, text(LIMITS.address_length_max)), LIMITS.members_max);
 
-/** Every message. Numbers are never used twice. */
+/** All protocol messages. A message number is never reused. */
 export const MESSAGES = {
-  // Both sides, first thing on a connection.
-  /** Who I am. `role` is 'client' or 'peer'; `cluster` may be '' (any). Peers fill in incarnation, bootstrapped,
-   * address, in `recorded` the incarnation that they remember of the node that they call, and in `as_of` the index of `c` as of which they know
-   * the members. A client that cannot reach a member names it in `to` and calls another one, which leads it there. */
+  // Handshake and liveness messages, which either side can send.
+  /**
+   * Identifies the sender. `role` is 'client' or 'peer', and a `cluster` of '' accepts any cluster. Peers also set
+   * `incarnation`, `bootstrapped`, `address`, `recorded` (the incarnation that they have stored for the receiver) and
+   * `as_of` (the log index in `c` of their member list). A client that cannot reach a member names it in `to` and
+   * connects to another member, which proxies the connection.
+   */
   hello: message(1, 'both', {
     protocol: u32,
     cluster: text(LIMITS.name_length_max),
@@ -70,7 +72,7 @@ export const MESSAGES = {
     as_of: u53,
     to: id,
   }),
-  /** The answer to a hello. `recorded` is the incarnation that the answering node remembers of the peer that asks, or ''. */
+  /** The response to a hello. `recorded` is the incarnation that the sender has stored for the peer, or ''. */
   welcome: message(2, 'both', {
     protocol: u32,
     cluster: text(LIMITS.name_length_max),
@@ -82,16 +84,15 @@ export const MESSAGES = {
     frame_bytes_max: u32,
     recorded: text(LIMITS.incarnation_length_max),
   }),
-  /** Why this connection is closed: the last message on it. */
+  /** The reason why the sender closes the connection. It is the last message on the connection. */
   refused: message(3, 'both', { code: text(32), message: text(LIMITS.message_length_max), details: any }),
-  /** Is anybody there? */
   ping: message(4, 'both', { correlation }),
   pong: message(5, 'both', { correlation }),
 
-  // Client to node.
-  /** Run a command: the bytes are an envelope (envelope.ts), passed along unchanged to log and followers. */
+  // Messages from a client to a node.
+  /** Runs a command. The envelope's bytes are passed unchanged to the Raft log and the followers. */
   command: message(10, 'client', { correlation, envelope: bytes(LIMITS.envelope_bytes_max) }),
-  /** A linearizable read: `operation` and `body` as in operations.ts. Any node serves it. */
+  /** A linearizable read, which any node can serve. `operation` and `body` are as declared in `OPERATIONS`. */
   read: message(11, 'client', {
     correlation,
     deadline_ms: u32,
@@ -101,23 +102,23 @@ export const MESSAGES = {
     operation: u32,
     body: bytes(LIMITS.body_bytes_max),
   }),
-  /** Keep this session alive; only the leader of `c` answers. */
+  /** Renews a session. Only the leader of the coordination group `c` serves it. */
   keepalive: message(12, 'client', { correlation, session: u53 }),
-  /** A question to or an order for this very node, by name: `status`, `log`, `transfer`, `sessions`, `metrics`, ... */
+  /** An admin request to this node. `word` is its name: `status`, `log`, `transfer`, `sessions`, `metrics`, ... */
   admin: message(13, 'client', { correlation, deadline_ms: u32, word: text(32), argument: any }),
-  /** Push `status` messages on this connection, at most one every `interval_ms`. 0 stops. */
+  /** Subscribes to `status` messages, at most one per `interval_ms`. An interval of 0 unsubscribes. */
   subscribe: message(14, 'client', { correlation, interval_ms: u32 }),
   /**
-   * The value of a key by the cache of this node. The reply holds [value or null, version, state M E S or I, 'hit' or
-   * 'miss']. `flags` is a sum: 1 replaces the value with empty bytes; 2 makes the reply nil if the node does not hold
-   * the line. Nodes of release 0.2.0 ignore the flags.
+   * Reads a key through this node's cache. The reply is [value or null, version, MESI state, 'hit' or 'miss']. `flags`
+   * is a sum of `READ_FLAGS`, which nodes of release 0.2.0 ignore.
    */
   cache_read: message(15, 'client', { correlation, deadline_ms: u32, key, flags: u32 }),
   /**
-   * Writes a key in the cache of this node: `change` is the argument of `line.write` or `line.update`. `session` is a number by which the client calls itself, and no session
-   * that anybody would have to look for. `number` counts its writes: sent again to the same process, over another connection and within 45 s, one is done once.
-   * The client waits for none up to `confirmed` any more: these are forgotten, and copies that still come are not done. `cache`: the session of the cache that
-   * has to do it; 0 for whatever it has. The reply holds [version, state].
+   * Writes a key in this node's cache. The reply is [version, state]. `change` is the argument of `line.write` or
+   * `line.update`. `session` is an ID that the client chooses, not a real session. `number` is the write's sequence
+   * number: a retry to the same process over another connection within 45 s is deduplicated. The client no longer waits
+   * for writes up to `confirmed`, so the node forgets them and does not execute late copies. `cache` is the session of
+   * the cache that must execute the write, or 0 for the node's current cache.
    */
   cache_write: message(16, 'client', {
     correlation,
@@ -130,14 +131,14 @@ export const MESSAGES = {
     change: bytes(LIMITS.body_bytes_max),
   }),
   /**
-   * Which of these chunks of files does this node have on its disk? The answer is [cluster time, [a flag each]]: it keeps those for an hour of
-   * cluster time at least, for a file that is about to be put.
+   * Asks which of these file chunks the node has on disk. The response is [cluster time, [one flag per chunk]]. The
+   * node keeps those chunks for at least an hour of cluster time, so that a new file can use them.
    */
   chunks_have: message(17, 'client', {
     correlation,
     hashes: list(HASH_FIELD, FILE_SERVICE.limits.hashes_per_message_max.value),
   }),
-  /** Keep this chunk. The answer is the cluster time at which it was on the disk. `spread`: the other members are sent it as well, by this node. */
+  /** Stores a chunk, and returns the cluster time at which it was on disk. `spread`: replicate it to all members. */
   chunk_write: message(18, 'client', {
     correlation,
     hash: HASH_FIELD,
@@ -145,13 +146,13 @@ export const MESSAGES = {
     spread: flag,
   }),
   /**
-   * The bytes of a chunk, checked. `fetch`: a node that lacks it, or finds it damaged, gets it from another one first. NO_COPY when nobody who was
-   * asked has it.
+   * Returns a verified chunk. If `fetch` is true, a node whose copy is missing or corrupt first fetches it from another
+   * node. Fails with NO_COPY if no queried node has the chunk.
    */
   chunk_read: message(19, 'client', { correlation, deadline_ms: u32, hash: HASH_FIELD, fetch: flag }),
   /**
-   * See to it that enough nodes have all bytes of the file of that root and size, durably. The answer is [[those that have them], the cluster time
-   * since which they are sure to keep them]: what `file.put` wants.
+   * Replicates the file with this root and size until enough nodes store it durably. The response has the arguments for
+   * `file.put`: [[nodes that have the file], cluster time from which they are guaranteed to keep it].
    */
   chunks_spread: message(28, 'client', {
     correlation,
@@ -161,9 +162,10 @@ export const MESSAGES = {
     wanted: oneOf(...FILE_DURABILITY_LEVELS),
   }),
   /**
-   * Add these bytes to the end of a file, or begin one with them, as soon as it is the sender's turn: who appends to the same file waits until the one
-   * before has put it. `least`: the newest change to files that the sender has heard of. The answer is what `file.put` wants, [version that it had,
-   * root, size, sha256, hash state, nodes, staged_at]; or nil, when it takes all bytes of the file to tell its hash: then it is put as a whole.
+   * Appends bytes to a file, or creates the file. Appends to one file are queued: each waits until the previous one is
+   * committed. `least` is the newest file version that the sender has seen. The response has the arguments for
+   * `file.put`: [previous version, root, size, sha256, hash state, nodes, staged_at]. It is nil if the new hash
+   * requires all of the file's bytes; the client must then put the whole file.
    */
   file_append: message(29, 'client', {
     correlation,
@@ -173,7 +175,7 @@ export const MESSAGES = {
     least: u53,
     wanted: oneOf(...FILE_DURABILITY_LEVELS),
   }),
-  /** As `chunk_write`, of a chunk that begins as the first `kept` bytes of the chunk `before`, and goes on with `data`. NO_COPY: it lacks that one. */
+  /** Like `chunk_write`, for the first `kept` bytes of chunk `before` plus `data`. NO_COPY if `before` is missing. */
   chunk_grow: message(30, 'client', {
     correlation,
     hash: HASH_FIELD,
@@ -182,20 +184,20 @@ export const MESSAGES = {
     data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
   }),
   /**
-   * What this node has on its disk of a chunk: [the chunk that it begins as or nil, how many bytes of that, the bytes behind them]. NO_COPY when it has
-   * nothing. So a node that was away gets of a file that has grown what is new.
+   * Returns a chunk as this node stores it: [base chunk or nil, length of the prefix from the base, remaining bytes],
+   * or NO_COPY. A node that was down uses it to fetch only the appended part of a file.
    */
   chunk_piece: message(31, 'client', { correlation, hash: HASH_FIELD }),
 
-  // Node to client.
-  /** Who leads what, pushed after the welcome and at every change. `leader` is '' while there is none. `shards` never changes. */
+  // Messages from a node to a client.
+  /** The leader of each Raft group ('' if none), sent after the welcome and on every change. `shards` is constant. */
   leaders: message(20, 'node', {
     members,
     groups: list(tuple(group, u53, text(LIMITS.id_length_max)), LIMITS.groups_max),
     shards: u32,
     map: u53,
   }),
-  /** A command or read was executed. If not `ok`, `result` holds [code, message, details]: a refusal by the state machine. */
+  /** A command or read was executed. If not `ok`, `result` is the state machine's error: [code, message, details]. */
   reply: message(21, 'node', {
     correlation,
     group,
@@ -204,7 +206,7 @@ export const MESSAGES = {
     ok: flag,
     result: bytes(LIMITS.frame_bytes_max),
   }),
-  /** A command or read was not executed, or (not definite) nobody knows. */
+  /** A command or read was not executed. If `definite` is false, it may have been executed. */
   failure: message(22, 'node', {
     correlation,
     code: text(32),
@@ -212,9 +214,9 @@ export const MESSAGES = {
     definite: flag,
     details: any,
   }),
-  /** The command was executed as far as taking its place in a queue; an `outcome` follows. */
+  /** The command has joined a wait queue. An `outcome` message follows. */
   pending: message(23, 'node', { correlation, group, term: u53, index: u53 }),
-  /** What became of a command that was pending. Sent again until the session confirms it. */
+  /** The result of a `pending` command. The node resends it until the session confirms it. */
   outcome: message(24, 'node', {
     group,
     session: u53,
@@ -224,13 +226,13 @@ export const MESSAGES = {
     ok: flag,
     result: bytes(LIMITS.frame_bytes_max),
   }),
-  /** The answer to `keepalive`, `admin` and `subscribe`. */
+  /** The response to `keepalive`, `admin` and `subscribe`. */
   answer: message(25, 'node', { correlation, value: any }),
-  /** State of this node: a map of what changed since the last one, all of it when `whole`. */
+  /** The node's state: all of it if `whole` is true, otherwise the changes since the previous `status`. */
   status: message(26, 'node', { sequence: u53, whole: flag, state: any }),
   /**
-   * To a cache, after its `line.watch`: lines that others wait for, [key, grant, 0 to write it or 1 to read it] each; and lines for which it has to
-   * answer as backup, [session of the owner that is gone, key] each.
+   * Sent to a cache after its `line.watch`. `recalls` has the cache lines that others wait for, as [key, grant, 0 to
+   * write or 1 to read]. `orphans` has those that it must recover as a backup replica, as [ended owner session, key].
    */
   recalls: message(27, 'node', {
     group,
@@ -239,7 +241,7 @@ export const MESSAGES = {
     orphans: list(tuple(u53, key), LIMITS.recalls_max),
   }),
 
-  // Peer to peer (node/raft explains them).
+  // Messages between peers. node/raft documents the Raft messages.
   vote_request: message(40, 'peer', {
     group,
     term: u53,
@@ -266,14 +268,14 @@ export const MESSAGES = {
     hintTerm: u53,
     repairing: flag,
   }),
-  /** One heartbeat for all groups that the sender leads: [group, term, commit, cluster time] each. */
+  /** One heartbeat for all Raft groups that the sender leads, with [group, term, commit, cluster time] for each. */
   heartbeat: message(44, 'peer', { round: u53, groups: list(tuple(group, u53, u53, u53), LIMITS.groups_max) }),
-  /** Echoes the round and names the groups that the sender does not follow in that term, each with its own term. */
+  /** Echoes the round. `strays` has [group, own term] where the sender is not a follower in the heartbeat's term. */
   heartbeat_reply: message(45, 'peer', { round: u53, strays: list(tuple(group, u53), LIMITS.groups_max) }),
   timeout_now: message(46, 'peer', { group, term: u53 }),
   read_index: message(47, 'peer', { group, term: u53, context: u53 }),
   read_index_reply: message(48, 'peer', { group, term: u53, context: u53, index: u53, refused: flag }),
-  /** What hello or welcome said, anew: this node has met every member since, or has become one itself. */
+  /** Updates the sender's hello or welcome, after it has connected to every member or has become a member. */
   introduction: message(49, 'peer', {
     cluster: text(LIMITS.name_length_max),
     incarnation: text(LIMITS.incarnation_length_max),
@@ -281,10 +283,10 @@ export const MESSAGES = {
     recorded: text(LIMITS.incarnation_length_max),
   }),
 
-  // The state of a group for a member that needs entries which the leader's log no longer has.
-  /** The leader has the state as of that entry for the receiver, or still has it: what was lost on the way is sent again. */
+  // Snapshot transfer, for a member that needs entries which the leader's log no longer has.
+  /** The leader offers a snapshot as of `index`. A repeated offer causes lost messages to be resent. */
   snapshot_offer: message(50, 'peer', { group, term: u53, transfer: u53, index: u53, indexTerm: u53 }),
-  /** Rows of it, packed (node/world/packed-rows.ts), counted from 1. With the last ones comes the head of the checkpoint, else ''. */
+  /** A snapshot chunk of packed rows, numbered from 1. Only the last chunk has `head`, the checkpoint metadata. */
   snapshot_rows: message(51, 'peer', {
     group,
     transfer: u53,
@@ -292,34 +294,34 @@ export const MESSAGES = {
     rows: bytes(LIMITS.frame_bytes_max),
     head: bytes(LIMITS.head_bytes_max),
   }),
-  /** How many messages of rows have come. `again`: send those behind them again. `state` as in SNAPSHOT_STATE. */
+  /** Acknowledges `received` snapshot chunks. `again`: resend the later ones. `state`: see `SNAPSHOT_STATE`. */
   snapshot_ack: message(52, 'peer', { group, transfer: u53, received: u53, again: flag, state: u32 }),
 
-  // For a member that has lost part of what it had, its votes among it.
-  /** In which terms are your groups? */
+  // Term recovery, for a member that has lost data, including its votes.
+  /** Requests the receiver's term in each Raft group. */
   terms_ask: message(53, 'peer', {}),
-  /** The greatest term of each that this node may have spoken in; and members that were removed: nobody has to wait for them. */
+  /** The highest term that the sender may have used in each Raft group, and removed members, which need not respond. */
   terms: message(54, 'peer', {
     groups: list(tuple(group, u53), LIMITS.groups_max),
     removed: list(id, LIMITS.member_names_max),
   }),
 
-  /** To the leader of `c`: shards that the sender leads have come to where the map wanted them at that epoch. */
+  /** To the leader of `c`: shards that the sender leads have reached their placement of the given map epoch. */
   settled: message(55, 'peer', { shards: list(tuple(group, u53), LIMITS.shards_max) }),
 
-  /** Whether the disk of the sender is nearly full: then others lead better. Told when it changes, and to whoever has just connected. */
+  /** Whether the sender's disk is nearly full, so that other nodes should lead. Sent on change and on connect. */
   room: message(56, 'peer', { lacking: flag }),
 
-  /** What does the clock of the receiver say? `sent` is the sender's own, and comes back. Only to who understands entries of version 3. */
+  /** Requests the receiver's wall-clock time; `sent` is echoed. Only for peers that support entries of version 3. */
   clock_ask: message(57, 'peer', { sent: u53 }),
-  /** It says `wall`, ms since 1970. */
+  /** The response to `clock_ask`. `wall` is the sender's wall-clock time in Unix ms. */
   clock: message(58, 'peer', { sent: u53, wall: u53 }),
 
-  /** Whether the sender is still catching up after its start: then others lead better. Told to who understands entries of version 3. */
+  /** Whether the sender is still catching up after a start, so other nodes should lead. Needs entries of version 3. */
   behind: message(59, 'peer', { is: flag }),
 
-  // From the cache that owns a line to the one that keeps what the shard does not have yet.
-  /** The newest value of a key, [value or null, version, time to live in ms or 0]. The row has all versions up to `flushed`. */
+  // Messages between the cache that owns a cache line and its backup replica, which holds unflushed writes.
+  /** A key's newest write: [value or null, version, TTL in ms or 0]. The shard has all versions up to `flushed`. */
   record: message(60, 'peer', {
     owner: u53,
     backup: u53,
@@ -327,25 +329,25 @@ export const MESSAGES = {
     key,
     record: bytes(LIMITS.envelope_bytes_max),
   }),
-  /** The backup has that version. */
+  /** The backup replica acknowledges that it holds this version of the key. */
   kept: message(61, 'peer', { owner: u53, backup: u53, key, version: u53 }),
-  /** The sender is about to end: does anything need it that a cache has acknowledged and the log does not have? Asked again until the answer is no. */
+  /** Asks whether an acknowledged, unflushed cache write depends on the stopping sender. Repeated until none does. */
   stopping: message(62, 'peer', {}),
-  /** That answer. */
+  /** The response to `stopping`. */
   needed: message(63, 'peer', { needed: flag }),
 
   // Stopped replicas and comparisons (node/integrity). Sent only to members that support entries of version 4.
-  /** The sender's replica is stopped, and asks for a `replica_state`. */
+  /** The sender's replica is stopped, and requests a `replica_state`. */
   replica_stopped: message(64, 'peer', { group }),
-  /** The index up to which the sender has usable state (0: none), whether it is stopped, and the entry that threw (0: none). */
+  /** `applied`: the index up to which the sender's state is usable. `failed`: the entry that threw. 0 means none. */
   replica_state: message(65, 'peer', { group, applied: u53, stopped: flag, failed: u53 }),
   /** Requests a snapshot as of `index` or later from any replica. The `snapshot_offer` that follows has term 0. */
   rebuild_request: message(66, 'peer', { group, index: u53 }),
-  /** The leader of `term` instructs a replica that differs to rebuild its state from one of `sources`. */
+  /** The leader of `term` instructs a diverged replica to rebuild its state from one of `sources`. */
   rebuild: message(67, 'peer', { group, term: u53, sources: list(id, LIMITS.members_max) }),
-  /** Entries that an operator has skipped: [group, index, term] each. */
+  /** The log entries that an operator has skipped, each as [group, index, term]. */
   skipped: message(68, 'peer', { entries: list(tuple(group, u53, u53), SKIPPED_ENTRIES_MAX) }),
-  /** The sender's digest as of entry `index`: [table, hash] each. Version 0 means that it could not compute one. */
+  /** The sender's state digest as of entry `index`, as [table, hash] pairs. Version 0: it could not be computed. */
   digest: message(69, 'peer', { group, index: u53, version: u32, tables: list(tuple(text(64), text(64)), 256) }),
 
   /**
@@ -360,18 +362,15 @@ export const MESSAGES = {
   addresses: message(71, 'peer', { members }),
 } as const;
 
-/** What becomes of a snapshot at its receiver: it comes in; it is in force; it is of no use or cannot go on, offer another. */
+/** A snapshot's state at its receiver. `declined`: it is useless or cannot continue, so the leader offers another. */
 export const SNAPSHOT_STATE = { coming: 0, installed: 1, declined: 2 } as const;
 
-/** The name of a message. */
 export type MessageName = keyof typeof MESSAGES;
 
-/** The fields of the message `N`, with its name as `kind`. */
 export type MessageOf<N extends MessageName> = { readonly kind: N } & {
   readonly [F in keyof (typeof MESSAGES)[N]['fields']]: FieldValue<(typeof MESSAGES)[N]['fields'][F]>;
 };
 
-/** Any message. */
 export type Message = { [N in MessageName]: MessageOf<N> }[MessageName];
 
 interface MessageLayout {
@@ -394,7 +393,6 @@ for (const [name, schema] of Object.entries(MESSAGES)) {
   LAYOUTS_BY_NUMBER[schema.number] = layout;
 }
 
-/** The array that travels for `message`. */
 export function messageToArray(message: Message): unknown[] {
   const layout = LAYOUTS_BY_NAME.get(message.kind);
   if (layout === undefined) throw new FieldError(`unknown message kind ${message.kind}`);
@@ -403,7 +401,7 @@ export function messageToArray(message: Message): unknown[] {
   return items;
 }
 
-/** The message in a decoded array. @throws FieldError when it is none, naming message and field. */
+/** Validates a decoded array as a message. @throws FieldError naming the invalid message and field */
 export function messageFromArray(value: unknown): Message {
   if (!Array.isArray(value) || typeof value[0] !== 'number')
     throw new FieldError('a message must be an array that starts with its message number');

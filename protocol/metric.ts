@@ -1,14 +1,14 @@
-/** What a metric is, and how one is declared. */
+/** The types and helpers for declaring metrics. */
 
 /**
- * What a metric is. A counter only rises; a gauge is what there is now, `limited` with a row of its own for what there may be
- * (`<name>_limit`); a histogram is rows `_bucket`, `_sum` and `_count`; a summary has quantiles in place of buckets.
+ * A counter only increases. A gauge is a current value; `limited` is a gauge with an extra `<name>_limit` series. A
+ * histogram has the series `_bucket`, `_sum` and `_count`. A summary has quantiles instead of buckets.
  */
 export type MetricKind = 'counter' | 'gauge' | 'limited' | 'histogram' | 'summary';
 
 export interface MetricDeclaration<K extends MetricKind, L extends string> {
   readonly kind: K;
-  /** `seconds` and `bytes` end the name too; else what is counted, '' for a plain number. */
+  /** `seconds` or `bytes`, which also end the metric's name; otherwise the thing counted, or '' for a plain number. */
   readonly unit: string;
   readonly labels: readonly L[];
   readonly help: string;

@@ -1,15 +1,14 @@
-/** The catalogue of metrics: what every node measures of itself, under which name, in which unit. */
+/** The registry of all metrics that a node reports, with their names, units, labels and descriptions. */
 import { counter, gauge, histogram, limited, type MetricDeclaration, type MetricKind, summary } from './metric.js';
 import { mergeDeclarations } from './services/services.js';
 
 export type { MetricKind } from './metric.js';
 
-/** What every name begins with outside this catalogue. */
 export const METRIC_PREFIX = 'concord_';
 
-/** Every metric, in the order in which they are shown. */
+/** All metrics, in display order. */
 export const METRICS = {
-  // The node and its process.
+  // Metrics of the node and its process.
   up: gauge('', [], '1 if the node responds. The CLI reports 0 for a node that does not respond.'),
   uptime_seconds: gauge('seconds', [], 'Time since the node started.'),
   version_info: gauge('', ['version'], 'Always 1. The label is the version of Concord that the node runs.'),
@@ -27,7 +26,7 @@ export const METRICS = {
     "Duration of one iteration of the node's processing loop, from its first input to its last output.",
   ),
 
-  // What clients ask for.
+  // Metrics of client requests.
   commands_total: counter(
     'commands',
     ['operation', 'outcome'],
@@ -88,7 +87,7 @@ export const METRICS = {
     'Locks whose highest fencing token the Raft group tracks. At the limit, fenced commands for other locks are rejected.',
   ),
 
-  // Consensus.
+  // Raft consensus metrics.
   term: gauge('', ['group'], 'Current Raft term of the group on this node.'),
   leads: gauge('', ['group'], '1 if this node is the leader of the Raft group, otherwise 0.'),
   has_leader: gauge(
@@ -201,7 +200,7 @@ export const METRICS = {
     'Size of the Raft log entries cached in memory. Entries that are unapplied or were just read from disk can exceed the limit.',
   ),
 
-  // The disk.
+  // Disk and write-ahead log metrics.
   disk_append_seconds: histogram(
     'seconds',
     [],
@@ -232,7 +231,7 @@ export const METRICS = {
     '1 for the current state of the disk: ok, low (no space for another log segment) or full.',
   ),
 
-  // State beyond memory and log.
+  // Checkpoint, state store and snapshot metrics.
   checkpoint_seconds: histogram(
     'seconds',
     [],
@@ -296,10 +295,10 @@ export const METRICS = {
     'Corrupt directories quarantined since the process started, by part: log (write-ahead log) or base (state store).',
   ),
 
-  // The state machines.
+  // The metrics that the services declare.
   ...mergeDeclarations('metrics'),
 
-  // The network.
+  // Network metrics.
   client_connections: limited('connections', [], 'Open client connections on this node.'),
   user_connections: limited('connections', [], 'Open connections of the user with the most connections on this node.'),
   user_request_bytes: limited(
@@ -348,22 +347,20 @@ export const METRICS = {
   ),
 } as const satisfies Record<string, MetricDeclaration<MetricKind, string>>;
 
-/** The name of a metric, without the prefix. */
+/** The name of a metric, without `METRIC_PREFIX`. */
 export type MetricName = keyof typeof METRICS;
 
-/** The metrics of a kind. */
 export type MetricNameOfKind<K extends MetricKind> = {
   [N in MetricName]: (typeof METRICS)[N]['kind'] extends K ? N : never;
 }[MetricName];
 
-/** The labels of a metric, each with its value. */
 export type MetricLabels<N extends MetricName> = Readonly<Record<(typeof METRICS)[N]['labels'][number], string>>;
 
-/** Rows of metrics, and where the next page begins; null after the last. */
+/** One page of metric rows. `next` is where the next page starts, or null after the last page. */
 export interface MetricPage {
   readonly rows: MetricRow[];
   readonly next: number | null;
 }
 
-/** One value of a metric: its name with the prefix and, for parts of a histogram, an ending; its labels; the value. */
+/** One sample of a metric. The name includes the prefix and, for a histogram's series, a suffix. */
 export type MetricRow = readonly [name: string, labels: Readonly<Record<string, string>>, value: number];

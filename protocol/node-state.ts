@@ -5,9 +5,7 @@ import type { WaitInterval } from './waits.js';
 
 /** The state of one node's replica of a Raft group. */
 export interface GroupState {
-  /**
-   * The replica's Raft role. A `precandidate` is in the pre-vote phase; a `learner` receives entries but does not vote.
-   */
+  /** The replica's Raft role. A `precandidate` is in the pre-vote phase. A `learner` replicates but does not vote. */
   readonly role: 'leader' | 'follower' | 'candidate' | 'precandidate' | 'learner';
   /** The replica's current Raft term. */
   readonly term: number;
@@ -17,10 +15,7 @@ export interface GroupState {
   readonly commit: number;
   /** The highest log index that the replica has applied to its state. */
   readonly applied: number;
-  /**
-   * The index of the first entry in the log, or of the next entry if the log is empty. A checkpoint covers all earlier
-   * entries.
-   */
+  /** The index of the log's first entry, or of the next if the log is empty. A checkpoint covers earlier entries. */
   readonly first: number;
   /** The index of the last entry in the log. */
   readonly last: number;
@@ -31,10 +26,7 @@ export interface GroupState {
    * have acknowledged.
    */
   readonly repairing: boolean;
-  /**
-   * True while the replica receives a snapshot, because the other replicas no longer have the entries that it needs. It
-   * serves no reads during that time.
-   */
+  /** True while the replica receives a snapshot in place of compacted log entries. It serves no reads until then. */
   readonly installing: boolean;
   /** The last snapshot that the replica has installed since its node started, or null. */
   readonly installed: InstalledSnapshot | null;
@@ -107,9 +99,7 @@ export interface InstalledSnapshot {
 export interface DataCorruption {
   /** The corrupt store: `log` (the write-ahead log) or `base` (the state store). */
   readonly part: 'log' | 'base';
-  /**
-   * The name under which the corrupt data was quarantined in the data directory, or `''` if there was nothing to keep.
-   */
+  /** The name of the quarantined corrupt data in the data directory, or `''` if there was nothing to keep. */
   readonly aside: string;
 }
 
@@ -132,10 +122,7 @@ export interface Fault {
   readonly peer: string | null;
   /** For `partition`: the direction in which messages are dropped, as seen from this node. */
   readonly way: 'both' | 'out' | 'in' | null;
-  /**
-   * For `slow`: the delay of each message that this node sends to the peer, or the minimum duration of a disk sync, in
-   * milliseconds.
-   */
+  /** For `slow`: the delay of each message sent to the peer, or the minimum duration of a disk sync, in ms. */
   readonly ms: number | null;
   /** For `lose`: the percentage of messages to the peer that are dropped. */
   readonly percent: number | null;
@@ -155,7 +142,7 @@ export interface MemberState {
   readonly leaving: boolean;
   /** The member's zone on the cluster map. Absent if it has none. */
   readonly zone?: string;
-  /** Why the node has no link to the member. Absent while connected, before the first failure, and in release 0.2.0. */
+  /** Why the node has no link to the member. Absent if connected, before the first failure, and in release 0.2.0. */
   readonly unreachable?: LinkFailure;
 }
 
@@ -226,9 +213,7 @@ export interface QueueState {
   readonly ready: number;
   /** The number of delayed messages. As in release 0.2.0, this includes blocked messages. */
   readonly delayed: number;
-  /**
-   * The number of messages that are waiting for an earlier message of their message group. Absent if there are none.
-   */
+  /** The number of messages that wait for an earlier message of their message group. Absent if there are none. */
   readonly blocked?: number;
   /** The number of messages in flight. */
   readonly taken: number;
@@ -304,10 +289,7 @@ export interface NodeState {
   readonly leads: number;
   /** All cluster members that the node knows of, including itself. */
   readonly members: readonly MemberState[];
-  /**
-   * On the leader of the coordination group `c`: the members that responded to a heartbeat within `election_ms`. Absent
-   * in release 0.2.0.
-   */
+  /** On the coordination group's leader: members with a heartbeat response within `election_ms`. Absent in 0.2.0. */
   readonly responsive?: readonly string[];
   /** The number of shards in the cluster, or 0 if the node does not know it yet. */
   readonly shards: number;
@@ -335,42 +317,25 @@ export interface NodeState {
   readonly repair: RepairState | null;
   /** Statistics of the node's cache. Absent if the node has no cache. */
   readonly cache?: CacheState;
-  /**
-   * Up to 8 most recently used queues of the shards that the node leads. Absent if the node's release has no work
-   * queues.
-   */
+  /** Up to 8 most recently used queues of the shards that the node leads. Absent in releases without work queues. */
   readonly queues?: readonly QueueState[];
-  /**
-   * On the leader of the coordination group `c`: up to 8 locks that have waiters or were acquired most recently. Absent
-   * in older releases.
-   */
+  /** On the coordination group's leader: up to 8 contended or recently acquired locks. Absent in older releases. */
   readonly locks?: readonly LockState[];
   /** On the leader of the coordination group `c`: up to 8 most recently written files. Absent in older releases. */
   readonly files?: readonly RecentFile[];
-  /**
-   * The number of commands and reads that the node has served since it started, including those from its cache. Absent
-   * in older releases.
-   */
+  /** The number of commands and reads, including cached ones, served since node start. Absent in older releases. */
   readonly served?: number;
   /** The members whose wall clocks are wrong, or null if the node knows of none. Absent in older releases. */
   readonly clocks?: ClockSkew | null;
-  /**
-   * The expiry time of the node's certificate, in milliseconds since the Unix epoch, if it is within a week; otherwise
-   * null. Absent in older releases.
-   */
+  /** When the node's certificate expires, in Unix ms, if within a week; otherwise null. Absent in older releases. */
   readonly certificate_ends?: number | null;
-  /**
-   * The 20 slowest commands that the node served as leader in the last hour, slowest first. Absent in older releases.
-   */
+  /** The 20 slowest commands served as leader in the last hour, slowest first. Absent in older releases. */
   readonly slowest?: readonly SlowCommand[];
   /** The injected faults that are active on the node. Absent if fault injection is disabled. */
   readonly faults?: readonly Fault[];
 }
 
-/**
- * A slow command, timed from its arrival at the leader to its response. Time in a wait queue, such as for a lock, does
- * not count.
- */
+/** A slow command, timed from its arrival at the leader to its response, excluding time in a wait queue. */
 export interface SlowCommand {
   /** The command as text, as `concord log` prints it. */
   readonly command: string;
@@ -399,10 +364,7 @@ export interface SlowWait extends Pick<WaitInterval, 'what' | 'where' | 'who'> {
 
 /** The members whose wall clocks are wrong by a minute or more. */
 export interface ClockSkew {
-  /**
-   * True if a majority of the members agrees on the time. If false, the offsets are relative to the reporting node's
-   * clock.
-   */
+  /** True if a majority of members agrees on the time. If false, offsets are relative to the reporting node's clock. */
   readonly agreed: boolean;
   /** How far each such member's clock is ahead, in milliseconds, by node id. Negative if the clock is behind. */
   readonly ahead_ms: Readonly<Record<string, number>>;

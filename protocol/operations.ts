@@ -1,4 +1,4 @@
-/** The catalogue of operations: what stands in a command's or a read's body, and in the reply to it, a MessagePack value each. */
+/** The registry of operations. The argument and the result of each command or read are one MessagePack value each. */
 import { any, type FieldValue, text, tuple } from './fields.js';
 import { LIMITS } from './limits.js';
 import type { Operation, ServiceDeclaration } from './services/service.js';
@@ -6,7 +6,6 @@ import { mergeDeclarations, SERVICES } from './services/services.js';
 
 export { DEFAULT_QUEUE } from './services/queues.js';
 
-/** Every operation. */
 export const OPERATIONS = mergeDeclarations('operations');
 
 /** The name of a wire protocol operation, such as `queue.produce`. See protocol/docs/reference.md. */
@@ -18,10 +17,9 @@ export type ArgumentOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)
 /** The result type of the wire protocol operation `N`. */
 export type ResultOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['result']>;
 
-/** A refusal by a state machine as it stands in a reply's `result`: [code, message, details]. */
+/** The `result` of a reply in which a state machine rejects the request: [code, message, details]. */
 export const ERROR_RESULT = tuple(text(32), text(LIMITS.message_length_max), any);
 
-/** An operation, and where it is declared. */
 export interface DeclaredOperation {
   readonly name: OperationName;
   readonly operation: Operation<unknown, unknown>;
@@ -37,7 +35,6 @@ const OPERATIONS_BY_NUMBER = new Map<number, DeclaredOperation>(
   ),
 );
 
-/** The operation of that number, or undefined. */
 export function findOperation(number: number): DeclaredOperation | undefined {
   return OPERATIONS_BY_NUMBER.get(number);
 }

@@ -1,11 +1,10 @@
-/** Text that terminals and logs show as it is. */
+/** Checks that text is safe to display unchanged in terminals and logs. */
 
-/** True for text without control characters and others that nobody sees: formats, halves of characters, separators of lines. */
+/** True if `text` has no control or format characters, unpaired surrogates, or line or paragraph separators. */
 export function isPrintable(text: string): boolean {
   return isPrintableAscii(text) || !/[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u.test(text);
 }
 
-/** True when it is of printable ASCII, as most are. */
 export function isPrintableAscii(text: string): boolean {
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);

@@ -1,11 +1,11 @@
-/** Parses and prints sizes and durations with units, for settings and for the CLI. */
+/** Parses and formats sizes and durations with units, for settings and for the CLI. */
 
 /** The unit of a number that is written without one. */
 export type BaseUnit = 'ms' | 'bytes';
 
 type Units = readonly (readonly [name: string, factor: number])[];
 
-/** Largest first. */
+/** Each list of units has the largest unit first. */
 const DURATION_UNITS: Units = [
   ['d', 86_400_000],
   ['h', 3_600_000],
@@ -28,29 +28,29 @@ const UNIT_FACTORS: Readonly<Record<BaseUnit, ReadonlyMap<string, number>>> = {
   ),
 };
 
-/** Parses `2s`, `1.5 GiB`, `512Mi` or a whole number of `unit`. Returns undefined for any other text. */
+/** Parses `2s`, `1.5 GiB`, `512Mi` or an integer count of `unit`. Returns undefined for any other text. */
 export function parseQuantity(text: string, unit: BaseUnit): number | undefined {
   if (/^\d+$/.test(text)) return Number(text);
-  // Exactly three digits after the point can be a thousands separator, as in 1.000 ms.
+  // Three digits after the point are rejected, because the point could be a thousands separator, as in 1.000 ms.
   const [, number, name = ''] = /^(\d+(?:\.\d{1,2})?|0\.\d+) ?([A-Za-z]+)$/.exec(text) ?? [];
   const factor = UNIT_FACTORS[unit].get(unit === 'bytes' ? name.toLowerCase() : name);
   return factor === undefined ? undefined : Math.round(Number(number) * factor);
 }
 
-/** Prints a whole number of `unit` exactly, in a form that `parseQuantity` accepts. */
+/** Formats an integer count of `unit` exactly, in a form that `parseQuantity` accepts. */
 export function formatQuantity(value: number, unit: BaseUnit | null): string {
   const units = unit === null || value === 0 ? [] : unit === 'ms' ? DURATION_UNITS : BINARY_SIZES;
   const [name, factor] = units.find(([, factor]) => value % factor === 0) ?? ['', 1];
   return `${value / factor}${name}`;
 }
 
-/** The unit of a numeric setting, which its name ends in; null for a count. */
+/** The unit of a numeric setting, derived from the suffix of its name; null for a count. */
 export function unitOf(setting: string): BaseUnit | null {
   if (setting.endsWith('_ms')) return 'ms';
   return /_(bytes|budget)$/.test(setting) ? 'bytes' : null;
 }
 
-/** For error messages: how to write a value with a unit. */
+/** Describes the permitted range and units of a value, for error messages. */
 export function describeUnits(unit: BaseUnit, min: number, max: number): string {
   const range = `${formatQuantity(min, unit)} to ${formatQuantity(max, unit)}`;
   return `${range} with a unit (${unit === 'ms' ? 'ms, s, m, h, d' : 'KiB, MiB, GiB, Ki, Mi, Gi, kB, MB, GB'})`;

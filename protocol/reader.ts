@@ -7,9 +7,9 @@ import { copyBytes } from './writer.js';
 
 export type ItemKind = 'number' | 'nil' | 'flag' | 'text' | 'bytes' | 'array' | 'map' | 'other';
 
-/** By tag byte. `other` is an extension or the unused tag 0xc1. */
+/** The item kind for each tag byte. `other` is an extension or the unused tag 0xc1. */
 const TAG_KINDS = new Array<ItemKind>(256).fill('number');
-/** By tag byte: the size of the number or length that follows it; 0 if the tag itself contains that value. */
+/** For each tag byte, the size of the number or length that follows it; 0 if the tag itself contains that value. */
 const TAG_WIDTHS = new Uint8Array(256);
 
 function defineTags(kind: ItemKind, firstTag: number, widths: readonly number[]): void {
@@ -29,13 +29,13 @@ const TRUE_TAG = 0xc3;
 const UINT64_TAG = 0xcf;
 const INT64_TAG = 0xd3;
 const TIMESTAMP_TYPE = 0xff;
-/** The range of a Date, in both directions from 1970. */
+/** The range of a JavaScript Date, in both directions from 1970. */
 const DATE_MS_MAX = 8.64e15;
-/** Limits the stack that `exactValue` uses. */
+/** Limits the stack depth of `exactValue`. */
 const EXACT_DEPTH_MAX = 500;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
-/** Reads one input at a time and can be reused. All methods except `decode` throw FieldError for unexpected input. */
+/** Reads one input at a time and is reusable. All methods except `decode` throw FieldError for unexpected input. */
 export class MsgpackReader {
   readonly #subject: string;
   #bytes: Buffer = EMPTY_BUFFER;
@@ -43,7 +43,7 @@ export class MsgpackReader {
   #end = 0;
   #itemCount = 0;
 
-  /** `subject` names the input in errors: "the envelope". */
+  /** `subject` names the input in error messages, such as "the envelope". */
   constructor(subject: string) {
     this.#subject = subject;
   }
@@ -54,20 +54,20 @@ export class MsgpackReader {
     this.#end = to;
   }
 
-  /** Opens an input that must be an array of `items`. */
+  /** Opens an input that must be an array of exactly `itemCount` items. */
   openArray(bytes: Buffer, from: number, itemCount: number, to = bytes.length): void {
     this.open(bytes, from, to);
     if (this.length('array') !== itemCount)
       throw new FieldError(`${this.#subject} must be an array of ${itemCount} items`);
   }
 
-  /** Checks that all input has been read, and releases it. */
+  /** Checks that all input has been read, and releases the input buffer. */
   end(): void {
     if (this.#offset !== this.#end) throw new FieldError(`unexpected bytes after ${this.#subject}`);
     this.#bytes = EMPTY_BUFFER;
   }
 
-  /** Calls `read` for the items of an array that fills `bytes`. Returns undefined if `bytes` hold anything else. */
+  /** Calls `read` for the items of an array that fills `bytes`. Returns undefined for any other input. */
   tryReadArray<T>(bytes: Buffer, itemCount: number, read: () => T): T | undefined {
     try {
       this.openArray(bytes, 0, itemCount);
@@ -79,7 +79,7 @@ export class MsgpackReader {
     }
   }
 
-  /** The kind of the next item; undefined at the end of the input. */
+  /** The kind of the next item, or undefined at the end of the input. */
   peek(): ItemKind | undefined {
     return this.#offset < this.#end ? TAG_KINDS[this.#bytes[this.#offset] as number] : undefined;
   }
@@ -90,13 +90,13 @@ export class MsgpackReader {
     return tag < 0x80 ? tag : this.#readNumber(tag);
   }
 
-  /** Reads the header of an item and returns its length in bytes or elements; -1 if the item is of another kind. */
+  /** Reads an item's header and returns its length in bytes or elements; -1 if the item is of another kind. */
   length(kind: 'text' | 'bytes' | 'array'): number {
     const tag = this.#readByte();
     return TAG_KINDS[tag] === kind ? this.#readLength(tag) : -1;
   }
 
-  /** Skips `length` bytes and returns the offset of the first. */
+  /** Skips `length` bytes and returns the offset of the first skipped byte. */
   skip(length: number): number {
     const start = this.#offset;
     if (length > this.#end - start) throw this.#truncatedError();
@@ -126,35 +126,35 @@ export class MsgpackReader {
   text(max: number): string {
     const length = this.length('text');
     if (length === 0) return '';
-    // A UTF-16 unit takes at most three bytes.
+    // A UTF-16 code unit takes at most three bytes in UTF-8.
     if (length < 0 || length > 3 * max) throw this.#expectedError(`text up to ${max}`);
     const value = this.#readText(length);
     if (value.length > max) throw this.#expectedError(`text up to ${max}`);
     return value;
   }
 
-  /** Reads the header of an array of at most `max` items, and returns their number. */
+  /** Reads the header of an array of at most `max` items, and returns the item count. */
   arrayLength(max: number): number {
     const count = this.length('array');
     if (count < 0 || count > max) throw this.#expectedError(`list up to ${max}`);
     return count;
   }
 
-  /** Reads a binary of at most `max` bytes. The result shares the memory of the input. */
+  /** Reads a binary of at most `max` bytes. The result shares memory with the input. */
   view(max: number): Buffer {
     const length = this.length('bytes');
     if (length < 0 || length > max) throw this.#expectedError(`bytes up to ${max}`);
     return this.#readView(length);
   }
 
-  /** As `view`, for the last item of the input. */
+  /** Reads a binary without copying it, and checks that it is the last item of the input. */
   lastView(max: number): Buffer {
     const view = this.view(max);
     this.end();
     return view;
   }
 
-  /** Implements `decode` in codec.ts. */
+  /** Decodes exactly one untrusted value within the protocol's limits. @throws ConcordError BAD_MESSAGE */
   decode(bytes: Buffer): unknown {
     this.open(bytes);
     this.#itemCount = 0;
@@ -208,7 +208,7 @@ export class MsgpackReader {
     return isPlain ? (Object.fromEntries(entries) as object) : entries;
   }
 
-  /** The timestamp is the only extension that MessagePack itself defines. A Date holds whole milliseconds. */
+  /** Reads a timestamp, the only extension that MessagePack itself defines. A Date holds only whole milliseconds. */
   #readTimestamp(tag: number): Date {
     const length = tag >= 0xd4 ? 1 << (tag - 0xd4) : tag >= 0xc7 ? this.#readUnsigned(1 << (tag - 0xc7)) : 0;
     if (this.#readByte() !== TIMESTAMP_TYPE || ![4, 8, 12].includes(length)) throw this.#expectedError('a timestamp');
@@ -220,7 +220,7 @@ export class MsgpackReader {
     return new Date(ms);
   }
 
-  /** Containers grow as their items are read, so a length that is only declared allocates nothing. */
+  /** Containers grow as their items are read, so a declared length alone allocates no memory. */
   #decodeValue(depth: number, isKey: boolean): unknown {
     if (++this.#itemCount > LIMITS.items_max) this.#reject(`more than ${LIMITS.items_max} items`);
     const start = this.#offset;
@@ -288,7 +288,7 @@ export class MsgpackReader {
     return tag >= 0xcc && tag < UINT64_TAG ? this.#readUnsigned(1 << (tag - 0xcc)) : this.#readRareNumber(tag);
   }
 
-  /** Separate from `#number`, which must stay small enough to be inlined. */
+  /** Separate from `#readNumber`, which must stay small enough to be inlined. */
   #readRareNumber(tag: number): number {
     const width = TAG_WIDTHS[tag] as number;
     if (TAG_KINDS[tag] !== 'number') return Number.NaN;
@@ -335,10 +335,10 @@ function hasLostPrecision(tag: number, value: number): boolean {
 const INTERNED_BYTES_MAX = 32;
 /** Must be a power of 2. */
 const INTERNED_MAX = 4096;
-/** A hash table. A collision replaces the older string. */
+/** A hash table of recent strings. A collision replaces the older string. */
 const interned = new Array<string>(INTERNED_MAX).fill('');
 
-/** Names repeat, and a reused string has its hash ready for lookups. Returns undefined for long or non-ASCII text. */
+/** Reuses strings, because names repeat and a reused string has its hash cached. Undefined if long or not ASCII. */
 function internAscii(bytes: Buffer, start: number, end: number): string | undefined {
   const length = end - start;
   if (length > INTERNED_BYTES_MAX) return undefined;

@@ -7,7 +7,6 @@
  * Prefer a `Map` for data that is never serialized.
  */
 
-/** The value that `record` itself has for `key`, or undefined. */
 export function ownValue<V>(record: Readonly<Record<string, V>> | undefined, key: string): V | undefined {
   return record !== undefined && Object.hasOwn(record, key) ? record[key] : undefined;
 }

@@ -1,9 +1,9 @@
-/** The replication factor and zone names, as the settings, the cluster map and the CLI accept them. */
+/** Replication factors, zones and failure domains, shared by the settings, the cluster map and the CLI. */
 
 export const REPLICAS_DEFAULT = 3;
 export const REPLICAS_MAX = 9;
 
-/** Matches Kubernetes label values, so that `topology.kubernetes.io/zone` can be used as it is. */
+/** Matches Kubernetes label values, so that `topology.kubernetes.io/zone` can be used unchanged. */
 export const ZONE_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 export const ZONE_RULE = '1 to 63 letters, digits, dots, underscores or hyphens, starting with a letter or digit';
 export const ZONE_LENGTH_MAX = 63;
@@ -13,9 +13,9 @@ export type ZoneLookup = (node: string) => string;
 
 export const NO_ZONES: ZoneLookup = () => '';
 
-/** The nodes that fail together share a failure domain: their zone. A node without a zone is a domain of its own. */
+/** A node's failure domain is its zone. A node without a zone is a failure domain of its own. */
 export function failureDomainOf(node: string, zoneOf: ZoneLookup): string {
-  // No zone name has a space.
+  // The leading space avoids a collision, because no zone name contains a space.
   return zoneOf(node) || ` ${node}`;
 }
 
@@ -29,7 +29,7 @@ export function domainSizes(nodes: readonly string[], zoneOf: ZoneLookup): numbe
   return [...sizes.values()].sort((a, b) => b - a);
 }
 
-/** The number of replicas in each domain, largest first, if `replicas` are spread as evenly as `sizes` allow. */
+/** The number of replicas in each failure domain, largest first, if they are spread as evenly as `sizes` allow. */
 export function spreadEvenly(sizes: readonly number[], replicas: number): number[] {
   const counts = sizes.map(() => 0);
   let remaining = Math.min(replicas, sum(sizes));
@@ -46,7 +46,7 @@ export function majorityOf(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
-/** How many domains can fail, whichever they are, before fewer than `needed` nodes remain. `sizes`: largest first. */
+/** How many failure domains can fail, in the worst case, with `needed` nodes remaining. `sizes`: largest first. */
 export function domainFailureTolerance(sizes: readonly number[], needed = majorityOf(sum(sizes))): number {
   let remaining = sum(sizes);
   let failures = 0;
@@ -58,14 +58,14 @@ export function domainFailureTolerance(sizes: readonly number[], needed = majori
   return failures;
 }
 
-/** What must store the bytes of a file before the file is committed. The other members fetch them afterwards. */
+/** The nodes that must store a file's bytes before it is committed. The other members fetch the bytes later. */
 export interface FileQuorum {
   readonly nodes: number;
-  /** The number of failure domains that these nodes must span. */
+  /** The number of failure domains that the storing nodes must span. */
   readonly domains: number;
 }
 
-/** A majority of the members, and at least two if there are two. */
+/** A majority of the members, but at least two if the cluster has two or more. */
 export function fileMajority(members: number): number {
   return Math.min(members, Math.max(2, majorityOf(members)));
 }

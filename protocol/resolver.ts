@@ -3,7 +3,7 @@
  * running for its name. `getaddrinfo` cannot be cancelled and occupies a thread of the pool that disk I/O needs too, so
  * an attempt that times out must not leave a lookup of its own behind.
  *
- * The deputy thread receives `createResolver` as text, so the function uses nothing but its arguments.
+ * The keepalive thread receives `createResolver` as source text, so the function must use only its arguments.
  */
 import type { LookupAddress } from 'node:dns';
 import type { LookupFunction } from 'node:net';
@@ -11,40 +11,38 @@ import type { LookupFunction } from 'node:net';
 export interface ResolverDependencies {
   lookup(host: string, done: (error: NodeJS.ErrnoException | null, addresses: LookupAddress[]) => void): void;
   after(delay_ms: number, task: () => void): { cancel(): void };
-  /** A number from 0 up to, but excluding, 1. */
+  /** Returns a random number from 0 up to, but excluding, 1. */
   random(): number;
 }
 
-/** Options for `net.connect` and `tls.connect`. */
 export interface ResolvingConnectOptions {
   readonly host: string;
   readonly port: number;
   readonly lookup: LookupFunction;
-  /** Makes Node.js try all addresses of the name, and move on from one that does not respond. */
+  /** Makes Node.js try all addresses of the host name, and skip any that does not respond. */
   readonly autoSelectFamily: true;
 }
 
 export interface Resolver {
-  /** `onResolving` is called with true when a lookup starts, and with false when it ends. Never for an IP address. */
+  /** `onResolving` gets true when a lookup starts and false when it ends. It is not called for an IP address. */
   destination(
     endpoint: { host: string; port: number },
     onResolving?: (isResolving: boolean) => void,
   ): ResolvingConnectOptions;
-  /** Looks a name up ahead of its first use, unless it was resolved before. */
+  /** Looks up a host name ahead of its first use, unless it was resolved before. */
   prefetch(host: string): void;
 }
 
 export function createResolver({ lookup, after, random }: ResolverDependencies): Resolver {
-  /** Concurrent lookups: half of the default thread pool. */
+  /** Half of the default thread pool. */
   const CONCURRENT_LOOKUPS_MAX = 2;
-  /** Names whose last answer is kept. */
   const CACHED_NAMES_MAX = 256;
-  /** After this time, ms, an attempt uses the previous answer: the outage that broke a link can hold up DNS too. */
+  /** After this wait, an attempt uses the cached addresses, because the outage that broke a link can delay DNS too. */
   const FRESH_LOOKUP_WAIT_MS = 250;
 
   type LookupCallback = Parameters<ResolverDependencies['lookup']>[1];
   const cache = new Map<string, LookupAddress[]>();
-  /** The attempts that wait for each queued or running lookup. */
+  /** The connection attempts that wait for each queued or running lookup. */
   const pending = new Map<string, Set<LookupCallback>>();
   const queue: string[] = [];
   let running = 0;
@@ -67,7 +65,7 @@ export function createResolver({ lookup, after, random }: ResolverDependencies):
       const waiters = pending.get(host) ?? [];
       pending.delete(host);
       const cached = cache.get(host);
-      // Only the answer that the name does not exist invalidates the previous addresses.
+      // Only ENOTFOUND (the name does not exist) invalidates the cached addresses.
       const addresses = error === null ? resolved : error.code === 'ENOTFOUND' ? undefined : cached;
       cache.delete(host);
       if (addresses !== undefined) cache.set(host, addresses);
@@ -79,7 +77,7 @@ export function createResolver({ lookup, after, random }: ResolverDependencies):
     });
   }
 
-  /** Later attempts start at a random address, because an address can accept connections and still be useless. */
+  /** Later attempts start at a random address, because an address can accept connections and still be unusable. */
   function rotateRandomly(addresses: LookupAddress[]): LookupAddress[] {
     const first = Math.floor(random() * addresses.length);
     return [...addresses.slice(first), ...addresses.slice(0, first)];

@@ -1,51 +1,48 @@
-/** What users may do, and what requests need: by the names of queues, locks, semaphores, keys and files. */
+/** User permissions and the access that requests require, by the names of queues, locks, semaphores, keys and files. */
 
-/** What has names of its own. */
 export const RESOURCE_KINDS = ['queue', 'lock', 'sem', 'key', 'file'] as const;
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
-/** `operate` is everything. `join` is what an invitation may do, and nothing else. `backup` only takes backups. */
+/** `operate` permits everything. `join` only lets an invited node join. `backup` only permits taking backups. */
 export const PERMISSION_LEVELS = ['read', 'write', 'operate', 'join', 'backup'] as const;
 export type PermissionLevel = (typeof PERMISSION_LEVELS)[number];
 
-/** A right: `write` includes `read`. */
+/** One permission of a user. The level `write` includes `read`. */
 export interface Permission {
   readonly level: PermissionLevel;
-  /** `all`: of every kind, and what is about all of them, such as lists. '' where it is about no names. */
+  /** `all` covers every resource kind, and requests such as listings. '' for a level that does not apply to names. */
   readonly kind: ResourceKind | 'all' | '';
-  /** With `*` for any text and `?` for any character. */
+  /** A glob pattern, in which `*` matches any string and `?` matches any character. */
   readonly names: string;
 }
 
-/** What a request needs; all that it names has to be allowed. */
+/** One access that a request requires. A request is authorized only if all its requirements are met. */
 export type AccessRequirement =
-  /** With `isPattern`: every name that matches `name`. */
+  /** Access to one name or, with `isPattern`, to every name that matches `name`. */
   | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: string; readonly isPattern?: true }
-  /** Names of that kind, whichever: bytes of files belong to none. */
+  /** Access to at least one name of this kind. Used for file chunks, which belong to no path. */
   | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: null }
-  /** `read` of everything: lists, and the state of nodes. */
+  /** Read access to everything, for listings and node state. */
   | { readonly level: 'read'; readonly kind: 'all' }
   | { readonly level: 'operate' | 'join' | 'backup' }
-  /** That the session is the user's own. */
+  /** The session must belong to the user. */
   | { readonly session: number };
 
-/** For operations of which every logged in user may have his own. */
+/** For operations that every authenticated user may run. */
 export const NO_PERMISSION: readonly AccessRequirement[] = [];
 export const OPERATE_ACCESS: readonly AccessRequirement[] = [{ level: 'operate' }];
 export const BACKUP_ACCESS: readonly AccessRequirement[] = [{ level: 'backup' }];
 export const READ_ALL_ACCESS: readonly AccessRequirement[] = [{ level: 'read', kind: 'all' }];
 
-/** What an operation needs: always the same; what the name in its envelope says; or what its argument does, which then has to be read. */
+/** The access that an operation requires: fixed, or derived from the envelope's name or the decoded argument. */
 export type AccessRule<A> =
   | readonly AccessRequirement[]
   | { readonly fromName: (name: string) => AccessRequirement }
   | ((argument: A, name: string) => readonly AccessRequirement[]);
 
-/** `name` as the need to read it, or to change it. */
 export const readAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'read', kind, name });
 export const writeAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'write', kind, name });
 
-/** The need to read every name that matches `pattern`. */
 export const patternReadAccess = (kind: ResourceKind, pattern: string): AccessRequirement => ({
   level: 'read',
   kind,
@@ -53,7 +50,7 @@ export const patternReadAccess = (kind: ResourceKind, pattern: string): AccessRe
   isPattern: true,
 });
 
-/** A need in words, for whoever is refused: `write queue=jobs`. */
+/** Formats a requirement for the error message of a rejected request, such as `write queue=jobs`. */
 export function formatRequirement(requirement: AccessRequirement): string {
   if ('session' in requirement) return `ownership of session ${requirement.session}`;
   if (!('kind' in requirement)) return requirement.level;
@@ -61,7 +58,7 @@ export function formatRequirement(requirement: AccessRequirement): string {
   return `${requirement.level} ${requirement.kind}=${requirement.name ?? '...'}`;
 }
 
-/** Rights as they are typed: `write queue=jobs* key=img:* read key=conf:*`. */
+/** Formats permissions in CLI syntax, such as `write queue=jobs* key=img:* read key=conf:*`. */
 export function formatPermissions(permissions: readonly Permission[]): string {
   let level = '';
   const tokens = permissions.flatMap((permission) => {
@@ -74,7 +71,7 @@ export function formatPermissions(permissions: readonly Permission[]): string {
   return tokens.join(' ');
 }
 
-/** What was typed as rights, or what is wrong with it. */
+/** Parses permissions from CLI arguments. Returns an error message if they are invalid. */
 export function parsePermissions(tokens: readonly string[]): readonly Permission[] | string {
   const permissions: Permission[] = [];
   let level: 'read' | 'write' | null = null;

@@ -9,13 +9,13 @@ const { emitWarning } = process;
 
 type SecretValue = string | Uint8Array;
 
-/** One or more secrets of a user, or a function that returns them, so that they can change while the program runs. */
+/** One or more secrets of a user, or a function that returns them, so that they can change at runtime. */
 export type SecretSource = SecretValue | (() => SecretValue | PromiseLike<SecretValue>);
 
 export interface SecretStoreOptions {
-  /** Names the source in errors, as in "the secret file /run/secret". */
+  /** Names the secret's source in error messages, such as "the secret file /run/secret". */
   readonly origin?: string;
-  /** Time allowed for each call of an async function at a reconnect, in milliseconds. Default: 5,000. */
+  /** The timeout of each call of an async source at a reconnect, in milliseconds. Default: 5,000. */
   readonly timeout_ms?: number;
   /** Receives the cause when the source fails at a reconnect. Default: emit a process warning. */
   readonly warn?: (message: string) => void;
@@ -37,10 +37,10 @@ export class SecretStore {
   /** The timeout of the async call in flight, which all waiters share. */
   #timeout: NodeJS.Timeout | null = null;
   readonly #waiters = new Set<RefreshCallback>();
-  /** Numbers the calls, so that a late result never replaces a newer one. */
+  /** Numbers the calls of the source, so that a late result never replaces a newer one. */
   #callCount = 0;
   #currentCall = 0;
-  /** `open` has called the source in this turn of the event loop, so the first connections need not call it again. */
+  /** True if `open` called the source in this event loop iteration, so the first connections need not call it. */
   #isFresh = false;
   #last_warning_ms = Number.NEGATIVE_INFINITY;
 
@@ -77,14 +77,14 @@ export class SecretStore {
     return this.#current;
   }
 
-  /** Why new connections cannot log in at the moment, or undefined if they can. */
+  /** Why new connections currently cannot authenticate, or undefined if they can. */
   get problem(): string | undefined {
     return (
       this.#failure?.message ?? (this.#waiters.size > 0 ? 'the `secret` function has not returned yet' : undefined)
     );
   }
 
-  /** Reads the source again and calls `done` once, synchronously unless the source is async. Never throws. */
+  /** Reloads the source and calls `done` once, synchronously unless the source is async. Never throws. */
   refresh(done: RefreshCallback): Timer {
     const source = this.#source;
     if (typeof source !== 'function' || this.#isFresh) {
@@ -125,7 +125,7 @@ export class SecretStore {
     );
   }
 
-  /** A valid result counts even after its timeout: otherwise a function that is always slow would never succeed. */
+  /** Accepts a valid result even after its timeout, because a consistently slow source would never succeed. */
   #accept(call: number, value: unknown): void {
     if (call < this.#currentCall) return;
     try {

@@ -5,15 +5,12 @@ import { parseSecret, parseSecretList, type Secret } from './secret.js';
 /** The secrets of one user. There are two while the cluster changes its CA. */
 export type Secrets = readonly [Secret, ...Secret[]];
 
-/** Far more than any list of secrets needs. Reading stops here, so that a wrong path such as /dev/zero is harmless. */
+/** Far more than any list of secrets needs. The limit makes a wrong path such as /dev/zero harmless. */
 export const SECRET_BYTES_MAX = 65_536;
 
 const FORMAT_HINT = 'user@cluster/ followed by 43 characters';
 
-/**
- * Parses a string, or bytes in UTF-8 or UTF-16. `origin` names the source in errors, which never quote the value.
- * @throws ConcordError INVALID
- */
+/** Parses UTF-8 or UTF-16 text. @throws ConcordError INVALID, which names `origin` but never quotes the value */
 export function parseSecrets(value: unknown, origin: string): Secrets {
   const invalidSecret = (problem: string) => new ConcordError('INVALID', `${origin} ${problem}`);
   if (typeof value !== 'string' && !ArrayBuffer.isView(value))

@@ -1,11 +1,11 @@
-/** Detects text that only a shell would have interpreted, and prints values so that they can be pasted. */
+/** Detects settings that contain uninterpreted shell syntax, and formats values so that they can be pasted. */
 
 /** Removes surrounding whitespace and one pair of quotes, both of which an env file can leave in a value. */
 export function unquote(text: string): string {
   return text.trim().replace(/^(["'])(.*)\1$/, '$2');
 }
 
-/** Why a value cannot be meant literally; null if it can. */
+/** Describes any stray quotes, whitespace or control characters in a value. Returns null if there are none. */
 export function findStrayText(text: string): string | null {
   const quoted = JSON.stringify(text);
   if (text.includes('\r')) return `${quoted} contains a carriage return; save the file with LF line endings`;
@@ -15,14 +15,14 @@ export function findStrayText(text: string): string | null {
   return null;
 }
 
-/** Why a path cannot be meant literally; null if it can. */
+/** Describes an unexpanded `~` or variable, or other stray text, in a path. Returns null if there is none. */
 export function findStrayPathText(path: string): string | null {
   if (path.startsWith('~')) return `the ~ in ${JSON.stringify(path)} is not expanded; write the absolute path`;
   if (/^\$|\$\{/.test(path)) return `the variable in ${JSON.stringify(path)} is not expanded; write the absolute path`;
   return findStrayText(path);
 }
 
-/** Quotes a text unless YAML and the shell both read it literally. An IPv6 address, for example, needs quotes. */
+/** Quotes a string unless YAML and the shell both read it literally. An IPv6 address, for example, needs quotes. */
 export function quoteForPasting(text: string): string {
   const isPlain = /^[\w/][\w/.,:=@+-]*$/.test(text) && !text.endsWith(':');
   const isOtherType = /^(true|false|null)$/i.test(text) || !Number.isNaN(Number(text));

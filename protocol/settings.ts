@@ -1,38 +1,32 @@
-/**
- * What a node can be told, in one table. Flags, variables, the file, `--help` and node/docs/settings.md all follow from it, so a
- * setting that stands here is there everywhere, and one that does not is nowhere.
- */
+/** The table of node settings. Flags, variables, the config file, `--help` and the reference derive from it. */
 import { LIMITS } from './limits.js';
 import { REPLICAS_DEFAULT, REPLICAS_MAX } from './replication.js';
 import { SHARDS_DEFAULT } from './shards.js';
 
-/** What kinds of settings hold: a relative path counts from the file that contains it, else from the working directory. */
+/** The value type of each kind of setting. A relative path starts at its config file, or else the working directory. */
 interface SettingTypes {
   readonly text: string;
   readonly path: string;
   readonly address: string;
-  /** On a command line with commas between them. */
+  /** Comma-separated on the command line. */
   readonly addresses: readonly string[];
-  /** By name; on a command line `n1=host:port,n2=host:port`. */
+  /** Addresses by node ID. On the command line: `n1=host:port,n2=host:port`. */
   readonly peers: ReadonlyMap<string, string>;
   readonly number: number;
-  /** On a command line its name is enough. */
+  /** A boolean. On the command line, the flag alone means true. */
   readonly yes: boolean;
 }
 
-/** How one setting is declared. */
 export interface SettingDeclaration<K extends keyof SettingTypes = keyof SettingTypes> {
   readonly kind: K;
-  /** Left out: it has to be given. '' and empty lists stand for nothing. */
+  /** If absent, the setting is required. '' means unset, or an empty list. */
   readonly default?: K extends 'number' ? number : K extends 'yes' ? boolean : string;
-  /** Of numbers. */
   readonly min?: number;
   readonly max?: number;
-  /** The only values that a text setting accepts. */
   readonly choices?: readonly string[];
-  /** For the help, in a few words. */
+  /** A short description for `--help`. */
   readonly meaning: string;
-  /** Where it belongs on a page. */
+  /** The section of the help and the reference that lists the setting. */
   readonly part:
     | 'node'
     | 'cluster membership'
@@ -46,7 +40,7 @@ export interface SettingDeclaration<K extends keyof SettingTypes = keyof Setting
 
 const MIB = 2 ** 20;
 
-/** All settings, in the order in which they are told. Their names are those of the file. */
+/** All node settings, in display order. The keys are the names used in the configuration file. */
 export const SETTINGS = {
   id: { kind: 'text', part: 'node', meaning: 'unique name of this node, for example n1' },
   listen: { kind: 'address', part: 'node', meaning: 'address to listen on for clients and other nodes' },
@@ -314,27 +308,23 @@ export const SETTINGS = {
 
 export type SettingName = keyof typeof SETTINGS;
 
-/** What a node is told, complete. */
 export type SettingValues = { readonly [N in SettingName]: SettingTypes[(typeof SETTINGS)[N]['kind']] };
 
-/** The settings with their declarations, for whoever goes through all of them. */
 export const ALL_SETTINGS = Object.entries(SETTINGS) as readonly (readonly [SettingName, SettingDeclaration])[];
 
-/** The value of `log_file` that selects standard output. */
 export const LOG_TO_STDOUT = 'stdout';
 
-/** `--election-ms` of `election_ms`. */
+/** Returns a setting's command-line flag, such as `--election-ms` for `election_ms`. */
 export function toFlagName(name: string): string {
   return `--${name.replaceAll('_', '-')}`;
 }
 
-/** Of variables with this beginning a node takes its settings. */
 export const ENV_VAR_PREFIX = 'CONCORD_NODE_';
 
-/** `CONCORD_NODE_ELECTION_MS` of `election_ms`. */
+/** Returns a setting's environment variable, such as `CONCORD_NODE_ELECTION_MS` for `election_ms`. */
 export function toEnvVarName(name: string): string {
   return ENV_VAR_PREFIX + name.toUpperCase();
 }
 
-/** Where `concord-node setup` leaves them, and a service of the system reads them. */
+/** Where `concord-node setup` writes the settings, and the system service reads them. */
 export const NODE_CONFIG_FILE = '/etc/concord/node.yaml';

@@ -1,13 +1,13 @@
-/** Which shard a queue or a key belongs to: told from its name alone, by every client and node alike, for as long as the cluster lives. */
+/** Maps queues and keys to shards by name alone. All clients and nodes must agree for the cluster's lifetime. */
 import { crc32 } from 'node:zlib';
 import { LIMITS } from './limits.js';
 
-/** Shards of a cluster that was not told otherwise at its first start: 1 to `shards_max`, and never another number afterwards. */
+/** The default number of shards. The number is fixed when the cluster is bootstrapped. */
 export const SHARDS_DEFAULT = 32;
 
 /**
- * The part of a name that is hashed: what stands between the first `{` and the first `}` behind it, or the whole name if that is
- * nothing. So `jobs{a}` and `done{a}` share a shard. The same rule as for the hash tags of Redis Cluster.
+ * The part of a name that is hashed: the text between the first `{` and the next `}`, or the whole name if that is
+ * absent or empty. So `jobs{a}` and `done{a}` share a shard, as with the hash tags of Redis Cluster.
  */
 export function hashedPart(name: string): string {
   const open = name.indexOf('{');
@@ -15,32 +15,27 @@ export function hashedPart(name: string): string {
   return open >= 0 && close > open + 1 ? name.slice(open + 1, close) : name;
 }
 
-/**
- * The hash of a name: the CRC-32 of zlib over the UTF-8 bytes of its hashed part, 0 to 2^32 - 1. It spreads names that count upwards more
- * evenly than chance would.
- */
+/** The zlib CRC-32 of the hashed part's UTF-8. It spreads sequential names more evenly than a random hash. */
 export function hashName(name: string): number {
   return crc32(hashedPart(name));
 }
 
-/** The shard of a name, 0 to `shards` - 1. Throws a RangeError when no cluster has so many shards. */
+/** Returns a name's shard, 0 to `shardCount` - 1. @throws RangeError if `shardCount` is out of range */
 export function shardOf(name: string, shardCount: number): number {
   if (!Number.isInteger(shardCount) || shardCount < 1 || shardCount > LIMITS.shards_max)
     throw new RangeError(`${shardCount} shards`);
   return hashName(name) % shardCount;
 }
 
-/** As many shards a node leads at most once leaders are spread over the nodes that are there: a quarter more than the mean, rounded up. */
+/** The most shards that one node should lead after leader balancing: 25 % above the mean, rounded up. */
 export function shardsPerLeaderMax(shardCount: number, nodeCount: number): number {
   return Math.ceil((1.25 * shardCount) / Math.max(1, nodeCount));
 }
 
-/** The group that serves a shard: `s7`. */
 export function shardGroupName(shard: number): string {
   return `s${shard}`;
 }
 
-/** The groups of all shards, in their order. */
 export function shardGroupNames(shardCount: number): string[] {
   return Array.from({ length: shardCount }, (_, shard) => shardGroupName(shard));
 }

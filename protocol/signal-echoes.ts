@@ -1,19 +1,19 @@
 /**
- * One wish of a person that comes as several signals: Ctrl-C reaches every process in the foreground, and npm, which is one of them, passes its own on
- * to what it runs. `timeout` signals a program, and then its whole group.
+ * Debounces signals, because one user action can deliver several. Ctrl-C reaches every foreground process, and npm also
+ * forwards the signal to its child. `timeout` signals a program and then its whole process group.
  */
 import timers from 'node:timers';
 
-/** What comes within this time says the same once more, ms: nobody presses a key again so soon, and npm needs 20 ms on a busy machine. */
+/** A signal within this time is a duplicate: users do not repeat a key this fast, and npm needs 20 ms under load. */
 export const SIGNAL_DEBOUNCE_MS = 200;
 
-/** Calls `task` once all that repeats the signal of just now has been heard, also by a program that computes meanwhile. */
+/** Calls `task` after all duplicates of the latest signal have been handled, even if the event loop was blocked. */
 export function afterDuplicateSignals(task: () => void): void {
-  // What came by then is heard between the two.
+  // Signals that are pending when the timeout fires are handled before the `setImmediate` callback.
   timers.setTimeout(() => timers.setImmediate(task), SIGNAL_DEBOUNCE_MS).unref();
 }
 
-/** `listener`, which then is not called by a signal that only repeats another one. */
+/** Wraps a signal listener so that duplicates of a signal do not call it again. */
 export function debounceSignal(listener: () => void): () => void {
   let isDebouncing = false;
   return () => {

@@ -1,4 +1,4 @@
-/** File arguments that stand for the standard input or output of this process. */
+/** Recognizes file arguments that refer to this process's standard input or output. */
 import { fstatSync, statSync } from 'node:fs';
 
 const STDIN_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdin', '/dev/fd/0']);

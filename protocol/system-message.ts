@@ -1,7 +1,7 @@
-/** What the system says of a failure, for people. */
+/** Human-readable descriptions of operating system errors. */
 import { getSystemErrorMap } from 'node:util';
 
-/** "no such file or directory", without the name of the call and what it was given. Of other errors their message. */
+/** Returns text such as "no such file or directory", without the call and path. For other errors, their message. */
 export function describeSystemError(error: unknown): string {
   const { errno, message } = error as NodeJS.ErrnoException;
   const [, text] = getSystemErrorMap().get(errno ?? 0) ?? [];

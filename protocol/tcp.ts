@@ -1,4 +1,4 @@
-/** The real outside world: the process's clock and event loop, TCP by node:net, randomness by node:crypto. */
+/** The real `Env`: the process's clock and event loop, TCP from node:net, and randomness from node:crypto. */
 import { randomFillSync } from 'node:crypto';
 import dns from 'node:dns';
 import net from 'node:net';
@@ -8,23 +8,22 @@ import { createMachineClock } from './clock.js';
 import type { Env, Network, Random, Scheduler, Socket, SocketHandlers, Timer } from './env.js';
 import { createResolver, type ResolvingConnectOptions } from './resolver.js';
 
-// Kept from the beginning: tests of a program put false ones in their place, and nothing would be sent nor end in time.
+// Captured at load time, because an application's tests may install fake timers, which would stall the client.
 const { setTimeout, clearTimeout, setImmediate } = timers;
 
-/** Timers of Node stand still while the machine sleeps: set anew so often, they ring so much too late at most, ms. */
+/** Node.js timers stop while the machine is suspended. Rearming them at this interval limits how late they fire. */
 const TIMER_MS_MAX = 1000;
-/** TCP probes a silent connection after this, so that one whose other end lost power is noticed at last. */
+/** The idle time before TCP keepalive probes start, which eventually detect a remote end that lost power. */
 const KEEPALIVE_DELAY_MS = 60_000;
-/** Sockets read into this memory, one after the other: new memory for each read takes longer than a small request. */
+/** All sockets read into this buffer, because allocating memory for each read costs more than a small request. */
 const READ_BUFFER = Buffer.allocUnsafeSlow(64 << 10);
-/** The beginnings of it that were read into, by their length: small requests come in few lengths, and each view takes time to make. */
+/** Cached views of the read buffer by length: small requests have few distinct lengths, and views are costly. */
 const SHORT_VIEWS: Buffer[] = [];
 const SHORT_VIEW_BYTES_MAX = 1024;
-/** Random numbers drawn at once. */
 const RANDOM_BATCH_SIZE = 256;
 
 const RESOLVER = createResolver({
-  // The hints are those of `net.connect`.
+  // These are the same hints that `net.connect` uses.
   lookup: (host, done) =>
     dns.lookup(host, { all: true, hints: process.platform === 'win32' ? 0 : dns.ADDRCONFIG }, done),
   after(delay_ms, task) {
@@ -34,7 +33,7 @@ const RESOLVER = createResolver({
   random: Math.random,
 });
 
-/** The options to connect to `address` through the resolver of this process. @throws Error if it is no address */
+/** The options to connect to `address` through this process's resolver. @throws Error if the address is invalid */
 export function connectOptionsFor(
   address: string,
   handlers: Pick<SocketHandlers, 'resolving'>,
@@ -42,7 +41,6 @@ export function connectOptionsFor(
   return RESOLVER.destination(parseAddress(address), (isResolving) => handlers.resolving?.(isResolving));
 }
 
-/** Time, sockets and randomness as they are. */
 export function realEnv(): Env {
   return { scheduler: realScheduler(), network: realNetwork(), random: realRandom() };
 }
@@ -57,7 +55,7 @@ function realScheduler(): Scheduler {
     after(delay_ms, task) {
       const due_ms = now() + delay_ms;
       let handle: NodeJS.Timeout;
-      // Timers of Node may be a millisecond early.
+      // Node.js timers can fire a millisecond early.
       const arm = () => {
         handle = setTimeout(fire, Math.min(Math.max(Math.ceil(due_ms - now()), 0), TIMER_MS_MAX));
       };
@@ -71,7 +69,7 @@ function realScheduler(): Scheduler {
   };
 }
 
-/** TCP as it is, for whoever asks nobody who they are. */
+/** Plain TCP, without TLS or authentication. */
 export function realNetwork(): Network {
   return {
     connect(address, handlers) {
@@ -101,7 +99,7 @@ export function realNetwork(): Network {
   };
 }
 
-/** Listens; what is accepted has not been read from. */
+/** Listens on `address`. Accepted sockets are paused, so no data has been read from them. */
 export function listenAt(
   address: string,
   onAccept: (accepted: net.Socket) => void,
@@ -111,12 +109,12 @@ export function listenAt(
   server.once('error', (error) => done(error, null));
   try {
     server.listen({ ...parseAddress(address), exclusive: true }, () => {
-      // From here on an error concerns one connection that could not be accepted; its client sees it closed.
+      // Later errors concern a single connection that could not be accepted. Its client sees the connection close.
       server.removeAllListeners('error').on('error', () => {});
       const bound = server.address() as net.AddressInfo;
       done(null, {
         address: formatAddress(bound.address, bound.port),
-        // The port is free at once; `server.close` would wait for the connections too.
+        // The port is released immediately. The callback of `server.close` would also wait for open connections.
         close(onClosed) {
           server.close();
           setImmediate(onClosed);
@@ -128,7 +126,7 @@ export function listenAt(
   }
 }
 
-/** Options of a socket that hands over what it has read. */
+/** Socket options that read into the shared buffer and pass the data to the handlers. */
 function sharedReadOptions(handlers: () => SocketHandlers | null): net.SocketConstructorOpts {
   const onread: net.OnReadOpts = {
     buffer: READ_BUFFER,
@@ -137,7 +135,7 @@ function sharedReadOptions(handlers: () => SocketHandlers | null): net.SocketCon
       return true;
     },
   };
-  // The types know it as an option of `connect` only.
+  // The typings declare `onread` only as an option of `connect`.
   return { onread } as net.SocketConstructorOpts;
 }
 
@@ -148,8 +146,8 @@ function readBufferView(length: number): Buffer {
 }
 
 /**
- * The same connection as a socket with options, which those that a server of Node accepts cannot be given. Node makes both kinds in this way
- * (lib/net.js, `onconnection`).
+ * Moves an accepted connection to a new socket with `options`, which a Node.js server cannot apply itself. Node.js
+ * creates accepted sockets in the same way (lib/net.js, `onconnection`).
  */
 function reopenWithOptions(accepted: net.Socket, options: net.SocketConstructorOpts): net.Socket {
   const internals = accepted as { _handle?: unknown };
@@ -158,7 +156,7 @@ function reopenWithOptions(accepted: net.Socket, options: net.SocketConstructorO
   return new net.Socket({ ...options, handle } as net.SocketConstructorOpts);
 }
 
-/** Tells what befalls a socket; what it reads comes in another way. */
+/** Forwards a socket's drain and close events to `handlers`. The caller must forward its data separately. */
 export function forwardSocketEvents(socket: net.Socket, handlers: Pick<SocketHandlers, 'drain' | 'close'>): void {
   let failure: Error | null = null;
   socket.on('drain', () => handlers.drain());
@@ -168,7 +166,7 @@ export function forwardSocketEvents(socket: net.Socket, handlers: Pick<SocketHan
   socket.once('close', () => handlers.close(flattenAggregateError(failure)));
 }
 
-/** If all addresses of a name fail, Node.js reports an error whose message is empty. */
+/** Adds a message to the AggregateError that Node.js reports, without one, if all addresses of a host fail. */
 export function flattenAggregateError(error: Error | null): Error | null {
   if (!(error instanceof AggregateError) || error.message !== '') return error;
   const errors = error.errors as NodeJS.ErrnoException[];

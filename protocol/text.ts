@@ -1,7 +1,7 @@
-/** Text that people and programs wrote, from its bytes: UTF-8, or UTF-16 that begins with its mark, and nothing else. */
+/** Strictly decodes text input: UTF-8, or UTF-16 with a byte order mark. Any other encoding is rejected. */
 import { isUtf8 } from 'node:buffer';
 
-/** Bytes that are no text: what is wrong, and where. Line and column are counted from 1, the column in UTF-16 units. */
+/** Invalid bytes in text input. `line` and `column` start at 1, and `column` counts UTF-16 code units. */
 export class TextDecodingError extends Error {
   readonly problem: string;
   readonly line: number;
@@ -15,13 +15,13 @@ export class TextDecodingError extends Error {
   }
 }
 
-/** The text of a whole file, without its mark. Lines that end in CR alone end in LF here. @throws TextError at the first byte that belongs to no character */
+/** Decodes a file, drops its byte order mark, and converts a lone CR to LF. @throws TextDecodingError */
 export function decodeTextFile(file: Buffer): string {
   const transcoder = new Utf8Transcoder();
   return decodeUtf8Strictly(Buffer.concat([transcoder.write(file), transcoder.end()])).replace(/\r(?!\n)/g, '\n');
 }
 
-/** The text in `bytes`, which begin at `line` of their source. @throws TextError */
+/** Decodes UTF-8 that starts at `line` of its source. @throws TextDecodingError */
 export function decodeUtf8Strictly(bytes: Buffer, line = 1): string {
   if (isUtf8(bytes) && !bytes.includes(0)) return bytes.toString();
   const offset = findInvalidByte(bytes);
@@ -34,12 +34,12 @@ export function decodeUtf8Strictly(bytes: Buffer, line = 1): string {
   throw new TextDecodingError(problem, line + lines.length - 1, (lines.at(-1) ?? '').length + 1);
 }
 
-/** Offset of the first byte that is zero or belongs to no character. */
+/** The offset of the first byte that is zero or is invalid UTF-8. */
 function findInvalidByte(bytes: Buffer): number {
   let offset = 0;
   for (const part of bytes.toString().split(/[\0\uFFFD]/)) {
     offset += Buffer.byteLength(part);
-    // The replacement character may also stand there as itself.
+    // The input can also contain a correctly encoded replacement character.
     if (!bytes.subarray(offset, offset + REPLACEMENT.length).equals(REPLACEMENT)) break;
     offset += REPLACEMENT.length;
   }
@@ -56,14 +56,14 @@ const BYTE_ORDER_MARKS = {
 type Encoding = keyof typeof BYTE_ORDER_MARKS;
 const ENCODINGS = Object.keys(BYTE_ORDER_MARKS) as Encoding[];
 
-/** Never part of UTF-8: half a character of UTF-16 stays wrong, so that it is found where it stands. */
+/** Never valid in UTF-8. It replaces an incomplete UTF-16 character, so that the error has the right position. */
 const INVALID_BYTE = Buffer.from([0xff]);
 const EMPTY_BUFFER = Buffer.alloc(0);
 
-/** Bytes piece by piece into UTF-8, the mark left out. What is UTF-8 already is passed on unchecked. */
+/** Converts a byte stream to UTF-8 and drops the byte order mark. UTF-8 input is passed through unchecked. */
 export class Utf8Transcoder {
   #encoding: Encoding | null = null;
-  /** The beginning of a mark or of a character. */
+  /** The incomplete byte order mark or character at the end of the previous chunk. */
   #pending: Buffer = EMPTY_BUFFER;
 
   write(chunk: Buffer): Buffer {
@@ -81,7 +81,7 @@ export class Utf8Transcoder {
     return this.#encoding === 'utf8' ? bytes : this.#convertUtf16(bytes, this.#encoding === 'utf16be');
   }
 
-  /** What is left at the end of the source: a character that breaks off. */
+  /** Ends the input. Returns an invalid byte if the last character is truncated. */
   end(): Buffer {
     const isTruncated = this.#pending.length > 0;
     this.#pending = EMPTY_BUFFER;
@@ -91,7 +91,7 @@ export class Utf8Transcoder {
   #convertUtf16(bytes: Buffer, isBigEndian: boolean): Buffer {
     let length = bytes.length - (bytes.length % 2);
     const highByte = bytes[length - (isBigEndian ? 2 : 1)] ?? 0;
-    // The first half of a pair waits for the second.
+    // Hold back a high surrogate until its low surrogate arrives.
     if (length > 0 && highByte >= 0xd8 && highByte <= 0xdb) length -= 2;
     this.#pending = bytes.subarray(length);
     const units = bytes.subarray(0, length);

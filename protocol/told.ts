@@ -1,45 +1,45 @@
-/** What a traced call has asked, and what nodes tell of it: by the word `trace`, of a request on the same connection or of an entry of a log. */
+/** The requests of a traced call, and the timings that nodes return for the admin request `trace`. */
 
-/** One request. Times are ms by the clock of who has sent it; null: not yet, or never. */
+/** One request of a traced call. Times are in ms on the sender's clock, or null if the event has not occurred. */
 export interface TraceHop {
   readonly node: string;
-  /** The group that was to run a command; '' for a question, to a group or to the node itself. */
+  /** The Raft group that was to run the command, or '' for a read or a request to the node itself. */
   readonly group: string;
   readonly sent: number;
   answered: number | null;
-  /** The code with which the node refused; '' when it did what it was asked. */
+  /** The error code with which the node rejected the request, or '' if it succeeded. */
   refused: string;
-  /** Index of the entry of a command; 0 for none. */
+  /** The log index of the command's entry, or 0 if it has none. */
   index: number;
-  /** A command waits in a line; then when it got its outcome, and the index of the entry by which it got it. */
+  /** True if the command joined a wait queue. `ended` and `endedBy` are the time and log index of its outcome. */
   isWaiting: boolean;
   ended: number | null;
   endedBy: number;
-  /** Who had what it waited for to the end, where it got nothing; ''. */
+  /** If the command waited without success: the holder of the resource at the end of the wait. Otherwise ''. */
   heldBy: string;
-  /** What the node has told of the request. */
+  /** The timings that the node has reported for the request. */
   told: RequestTimings | null;
 }
 
-/** What a node tells of a request that it has answered. Times by its own clock, ms. */
+/** A node's timings for a request that it has responded to, in ms on the node's clock. */
 export interface RequestTimings {
   readonly arrived: number;
   readonly answered: number;
-  /** The member that had to confirm a read, keep a write or store a part of a file first, or ''. */
+  /** The member that first had to confirm a read, hold a cache write or store a file chunk, or '' if none. */
   readonly by: string;
-  /** That member wrote to its disk for it. */
+  /** True if the member in `by` wrote to its disk for the request. */
   readonly stored: boolean;
-  /** What the cache of the node has asked for it. */
+  /** The requests that the node's cache sent in order to serve this request. */
   readonly hops: readonly TraceHop[];
 }
 
-/** What became of an entry at a node, ms by its clock. null: not yet, not there, or nobody remembers. */
+/** The timings of a log entry on one node, in ms on its clock. Null: not yet, not on this node, or forgotten. */
 export interface EntryTimings {
-  /** It came into the log; it was on the disk. */
+  /** When the entry was appended to the log. `saved` is when it was durable on disk. */
   readonly appended: number | null;
   readonly saved: number | null;
-  /** The leader knew that a majority had it. */
+  /** When the leader knew that a majority had the entry. */
   readonly committed: number | null;
-  /** Told by the leader, of each other member: when the entry left for it, and when it answered that it has it on its disk. */
+  /** On the leader, for each other member: when the entry was sent, and when the member acknowledged it as durable. */
   readonly members: readonly (readonly [id: string, sent: number | null, answered: number | null])[];
 }

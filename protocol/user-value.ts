@@ -1,7 +1,7 @@
 /**
- * Encodes the values of applications (jobs, results, progress, cache values) as MessagePack. `bodyValue` decodes them.
+ * Encodes the values of applications (jobs, results, progress, cache values) as MessagePack. `decodeBody` decodes them.
  * The rules are those of JSON.stringify, except that bytes, dates and non-finite numbers keep their type, and that a
- * value is rejected if JSON would silently lose its contents. The protocol's own messages use the stricter codec.ts.
+ * value is rejected if JSON would silently lose its contents. The protocol's own messages use the stricter `encode`.
  */
 import { types } from 'node:util';
 import { isPlainObject } from './codec.js';
@@ -9,7 +9,7 @@ import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
 import { createScratch, MsgpackWriter } from './writer.js';
 
-/** What to store instead, by the name of a type that is rejected. */
+/** What to store instead of an unsupported type, by type name. */
 const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
   Map: 'use Object.fromEntries(map) or [...map]',
   Set: 'use [...set]',
@@ -18,13 +18,10 @@ const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
   ArrayBuffer: 'use Buffer.from(arrayBuffer)',
 };
 
-/** Unset while in use, because a getter or `toJSON` can encode another value. */
+/** Undefined while the encoder is in use, because a getter or `toJSON` can encode another value reentrantly. */
 let idleEncoder: ValueEncoder | undefined;
 
-/**
- * Returns the MessagePack bytes of an application's value, in memory of their own.
- * @throws ConcordError INVALID with the path of the part that cannot be stored; TOO_BIG for more than 65,536 items
- */
+/** Returns a new Buffer. @throws ConcordError INVALID with the unsupported part's path; TOO_BIG above 65,536 items */
 export function encodeValue(value: unknown): Buffer {
   const encoder = idleEncoder ?? new ValueEncoder();
   idleEncoder = undefined;
@@ -50,7 +47,7 @@ class ValueEncoder {
       const fastWriter = new MsgpackWriter(this.#scratch);
       if (fastWriter.tryValue(input)) return fastWriter.copy();
     } catch {
-      // An array has a getter that throws. The code below reports its path.
+      // An array has a getter that throws. The slow path below reports its location.
     }
     this.#itemCount = 0;
     try {
@@ -134,7 +131,7 @@ class ValueEncoder {
     this.#leave();
   }
 
-  /** Returns the index in the path for the container's keys. */
+  /** Enters an array or object. Returns the position in `#path` for the container's keys. */
   #enter(container: object): number {
     if (this.#ancestors.includes(container)) this.#reject('a circular reference', 'remove it, or define toJSON');
     if (this.#ancestors.length === LIMITS.depth_max)
@@ -180,12 +177,12 @@ function usesToJson(value: unknown): boolean {
   return !isPlainObject(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON');
 }
 
-/** JSON leaves these out of an object, and writes null for them in an array. */
+/** JSON omits these values from an object, and writes null for them in an array. */
 function isOmitted(value: unknown): boolean {
   return value === undefined || typeof value === 'function' || typeof value === 'symbol';
 }
 
-/** The type of an instance whose contents are not in its enumerable properties; undefined for any other instance. */
+/** The type name of an instance whose contents are not in enumerable properties; undefined for other instances. */
 function findOpaqueType(instance: object): string | undefined {
   if (types.isMap(instance)) return 'Map';
   if (types.isSet(instance)) return 'Set';

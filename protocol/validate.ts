@@ -1,4 +1,4 @@
-/** Checks the argument of a new request against the types and bounds that its operation declares (bounds.ts). */
+/** Validates the argument of a new request against the types and bounds that its operation declares. */
 import { compileFastValidator } from './accepts.js';
 import { decode } from './codec.js';
 import { ConcordError } from './errors.js';

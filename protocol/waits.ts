@@ -1,4 +1,4 @@
-/** Where the time of a command went: what each part of it was spent on, and the way of an entry from the arrival of its command to the answer. */
+/** Breaks a command's latency down into intervals, each attributed to a cause such as a disk or a network link. */
 import type { EntryTimings } from './told.js';
 
 /**
@@ -28,13 +28,16 @@ export interface WaitInterval {
   readonly to: number;
 }
 
-/** How the one that asks is called among the nodes. */
+/** The name that represents the client in the `where` and `who` of an interval. */
 export const TRACE_CLIENT = 'client';
 
-/** How long an entry was at a member, from its arrival there until it was on the disk, ms; undefined when nobody knows. */
+/** Returns the ms from an entry's arrival at a member until it was on that member's disk; undefined if unknown. */
 export type MemberDiskTime = (member: string) => number | undefined;
 
-/** What a leader did and waited for from the arrival of a command to its answer, without gaps. The answer that made the majority tells whom it waited for. */
+/**
+ * Divides the leader's time from a command's arrival to its response into contiguous intervals. The wait for
+ * replication is attributed to the member whose acknowledgement completed the majority.
+ */
 export function breakDownEntry(
   leader: string,
   arrived: number,
@@ -62,7 +65,7 @@ export function breakDownEntry(
   ];
 }
 
-/** An entry on its way to a member, on the disk there, and the answer on its way back. Both ways count as equally long, for no two clocks agree. */
+/** Splits replication to a member into send, disk and return time. Clocks differ, so both trips count as equal. */
 export function breakDownReplication(
   leader: string,
   member: string,
@@ -83,7 +86,7 @@ export function workInterval(where: string, from: number, to: number): WaitInter
   return { what: 'work', where, who: '', from, to };
 }
 
-/** What somebody waited for, in words: `the disk of n2`. */
+/** Describes what an interval was spent waiting for, such as `the disk of n2`. */
 export function describeWait({ what, where, who }: Pick<WaitInterval, 'what' | 'where' | 'who'>): string {
   switch (what) {
     case 'way':

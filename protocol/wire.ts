@@ -1,7 +1,7 @@
 /**
  * Converts messages to frames and back. The messages that carry commands, reads, replication and file chunks are
- * written and read field by field, which is several times faster than `toArray` and `fromArray`. Tests check that both
- * paths give the same bytes and fields.
+ * written and read field by field, which is several times faster than `messageToArray` and `messageFromArray`. Tests
+ * check that both paths give the same bytes and fields.
  */
 import { checkEncodable, decode, encodeBorrowed } from './codec.js';
 import { ConcordError } from './errors.js';
@@ -20,11 +20,11 @@ import { ignoreFieldError, MsgpackReader } from './reader.js';
 import { FILE_SERVICE, HASH_BYTES, HASH_FIELD } from './services/files.js';
 import { ITEM_BYTES_MAX, MsgpackWriter } from './writer.js';
 
-/** An upper bound for the numbers, flags and headers of a message. */
+/** An upper bound on the total size of a message's numbers, flags and item headers. */
 const OVERHEAD_BYTES_MAX = 64;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
-/** A message is an array of `items`, the first of which is `number`. */
+/** A message is an array of `items` elements, the first of which is the message `number`. */
 interface MessageHeader {
   readonly items: number;
   readonly number: number;
@@ -45,17 +45,14 @@ const ANSWER = headerOf('answer');
 
 const reader = new MsgpackReader('the message');
 
-/** Messages with a field that holds any value: only those are checked before they are encoded, the others are right by their types. */
+/** Only messages with an `any` field are checked before encoding. The types of the others guarantee valid values. */
 const MESSAGES_WITH_ANY: ReadonlySet<string> = new Set(
   Object.entries(MESSAGES)
     .filter(([, schema]) => Object.values(schema.fields).some((field) => field === any))
     .map(([name]) => name),
 );
 
-/**
- * Adds a message to what is to be sent. @throws ConcordError INVALID when a field of any value holds what cannot be carried,
- * FRAME_TOO_BIG; nothing is added then
- */
+/** Adds a message to `frames`. @throws ConcordError INVALID or FRAME_TOO_BIG, and nothing is added */
 export function addMessage(frames: FrameWriter, message: Message): void {
   if (message.kind === 'chunk_write') {
     const { correlation, hash, data, spread } = message;
@@ -110,7 +107,7 @@ function writeInPlace(frames: FrameWriter, message: Message): MsgpackWriter | un
   }
 }
 
-/** `payload_max` must cover all strings and binaries: a writer that outgrows the frame's buffer would leave it. */
+/** `payload_max` must cover all strings and binaries, or the writer would continue outside the frame's buffer. */
 function beginFrame(frames: FrameWriter, { items, number }: MessageHeader, payload_max: number): MsgpackWriter {
   return new MsgpackWriter(frames.begin(OVERHEAD_BYTES_MAX + payload_max), frames.position).array(items).uint(number);
 }
@@ -120,14 +117,14 @@ function beginPrefix({ items, number }: MessageHeader, payload_max: number): Msg
   return new MsgpackWriter(Buffer.allocUnsafe(OVERHEAD_BYTES_MAX + payload_max)).array(items).uint(number);
 }
 
-/** The bytes of a message, in memory that the next call of any encoder writes over: copy them at once. @throws ConcordError INVALID */
+/** The next call of any encoder overwrites the result, so copy it immediately. @throws ConcordError INVALID */
 export function encodeMessage(message: Message): Buffer {
   const fields = messageToArray(message);
   if (MESSAGES_WITH_ANY.has(message.kind)) checkEncodable(fields);
   return encodeBorrowed(fields);
 }
 
-/** Returns when a client may send `message`, whatever a program put into it. @throws ConcordError INVALID, TOO_BIG */
+/** Validates an admin request whose fields come from an application. @throws ConcordError INVALID, TOO_BIG */
 export function checkAdminMessage(message: MessageOf<'admin'>): void {
   for (const [name, field] of Object.entries(MESSAGES[message.kind].fields)) {
     try {
@@ -142,8 +139,9 @@ export function checkAdminMessage(message: MessageOf<'admin'>): void {
 }
 
 /**
- * The message in a frame's body. The Buffers of a command, a reply, an append or a chunk share memory with it: whoever keeps a small part of it
- * for long makes a copy. All others have their own. @throws ConcordError BAD_MESSAGE, FieldError
+ * Decodes a frame's body. Only the Buffers in a command, reply, append or chunk share memory with `body`: copy a small
+ * part before retaining it for long.
+ * @throws ConcordError BAD_MESSAGE, FieldError
  */
 export function decodeMessage(body: Buffer): Message {
   return decodeFast(body) ?? messageFromArray(decode(body));
@@ -176,7 +174,7 @@ export function decodeFast(body: Buffer): Message | undefined {
   }
 }
 
-/** As `readHot`, for the messages without binaries, which can be read within a larger buffer without retaining it. */
+/** Decodes a frequent message without binaries directly from a larger buffer. Undefined for other messages. */
 export function decodeInPlace(bytes: Buffer, start: number, end: number): Message | undefined {
   try {
     if (bytes[start + 1] === CACHE_READ.number) return decodeCacheRead(bytes, start, end);

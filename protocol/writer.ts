@@ -1,26 +1,26 @@
-/** The MessagePack writer. Each item has the same bytes that msgpack-lite gives it. */
+/** The MessagePack writer. It encodes each item to the same bytes as msgpack-lite. */
 import { LIMITS } from './limits.js';
 
 /** The maximum size of an item without its text, bytes or elements: a tag and a float64. */
 export const ITEM_BYTES_MAX = 9;
 /** Up to this many bytes, a loop copies faster than a native call. */
 const LOOP_COPY_BYTES_MAX = 24;
-/** Space for the small items that follow a large one, after the buffer has grown. */
+/** Extra space after the buffer has grown, for the small items that follow a large one. */
 const HEADROOM_BYTES = 256;
 const FIXSTR_MAX = 31;
 const TIMESTAMP_TYPE = 0xff;
 
-/** Allocates a buffer that one writer after another can use. */
+/** Allocates a buffer that successive writers can reuse. */
 export function createScratch(): Buffer {
   return Buffer.allocUnsafeSlow(65_536);
 }
 
-/** The size of what `Writer.uint` writes. */
+/** The encoded size of an unsigned integer, in bytes. */
 export function uintSize(value: number): number {
   return value < 0x80 ? 1 : value < 0x100 ? 2 : value < 0x1_0000 ? 3 : value <= 0xffff_ffff ? 5 : 9;
 }
 
-/** The size of what `Writer.bytes` writes. */
+/** The encoded size of a binary, including its header. */
 export function bytesSize({ length }: Uint8Array): number {
   return length + (length < 0xff ? 2 : length < 0x1_0000 ? 3 : 5);
 }
@@ -41,13 +41,13 @@ export class MsgpackWriter {
     return this.#offset;
   }
 
-  /** The written bytes, in the writer's buffer. */
+  /** Returns the written bytes without copying them. */
   view(): Buffer {
     // Creating a view costs as much as writing a short value, so an exactly sized buffer is returned itself.
     return this.#offset === this.#buffer.length ? this.#buffer : this.#buffer.subarray(0, this.#offset);
   }
 
-  /** The written bytes, in memory of their own. */
+  /** Returns the written bytes in memory that is not shared with the caller's buffer. */
   copy(): Buffer {
     if (this.#ownsBuffer && this.#buffer.length - this.#offset <= HEADROOM_BYTES) return this.view();
     return copyBytes(this.#buffer, 0, this.#offset);
@@ -61,7 +61,7 @@ export class MsgpackWriter {
     return this.#tag(value ? 0xc3 : 0xc2);
   }
 
-  /** Writes an integer of 0 to 2^53 - 1. From 2^32 on it is written as a float64, which holds it exactly. */
+  /** Writes an integer from 0 to 2^53 - 1. From 2^32 on it is written as a float64, which holds it exactly. */
   uint(value: number): this {
     if (value < 0) throw new RangeError('expected an unsigned integer');
     if (value < 0x80) return this.#tag(value);
@@ -82,7 +82,7 @@ export class MsgpackWriter {
     return this.#tryShortAscii(text) ? this : this.#utf8(text, Buffer.byteLength(text));
   }
 
-  /** As `text`, but returns false and writes nothing if the string contains an unpaired surrogate. */
+  /** Like `text`, but returns false and writes nothing if the string contains an unpaired surrogate. */
   tryText(text: string): boolean {
     if (this.#tryShortAscii(text)) return true;
     const length = Buffer.byteLength(text);
@@ -102,7 +102,7 @@ export class MsgpackWriter {
   }
 
   bytesHeader(length: number): this {
-    // msgpack-lite already uses the longer header for 255 bytes.
+    // For exactly 255 bytes, msgpack-lite uses the 16-bit header, and this writer must match it.
     return length < 0xff ? this.#tag8(0xc4, length) : this.#tag16or32(0xc5, length);
   }
 
@@ -125,7 +125,7 @@ export class MsgpackWriter {
     this.#offset -= oldStart - newStart;
   }
 
-  /** Writes the standard timestamp extension in its shortest form. `ms`: since 1970, negative for earlier dates. */
+  /** Writes the standard timestamp extension in its shortest form. `ms` is Unix time, and can be negative. */
   timestamp(ms: number): this {
     const seconds = Math.floor(ms / 1000);
     const nanoseconds = (ms - seconds * 1000) * 1_000_000;
@@ -204,7 +204,7 @@ export class MsgpackWriter {
     return this.#tag8(tag, value >> 8).#tag(value);
   }
 
-  /** The tag of each 32-bit form follows that of the 16-bit form. */
+  /** The tag of each 32-bit encoding is the tag of the 16-bit encoding plus 1. */
   #tag16or32(tag16: number, value: number): this {
     return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#tag(tag16 + 1).#int32(value);
   }
@@ -228,10 +228,9 @@ export class MsgpackWriter {
   }
 }
 
-/** The bytes from `start` to `end`, in memory of their own. */
 export function copyBytes(bytes: Buffer, start: number, end: number): Buffer {
   const copy = Buffer.allocUnsafe(end - start);
-  // `copy` first creates a view of the range, which doubles the size up to which a loop is faster.
+  // `Buffer.copy` first creates a view of the range, which doubles the size up to which a loop is faster.
   if (end - start > 2 * LOOP_COPY_BYTES_MAX) bytes.copy(copy, 0, start, end);
   else for (let i = start; i < end; i++) copy[i - start] = bytes[i] as number;
   return copy;

@@ -1,4 +1,4 @@
-/** Certificate authorities as companies have them, including faulty ones. Needs no `openssl`. */
+/** Creates certificate authorities like those that companies use, including faulty ones. Does not need `openssl`. */
 import { createHash, generateKeyPairSync, type KeyPairKeyObjectResult, randomBytes, sign } from 'node:crypto';
 import type { PemFiles } from '../protocol/tls/credentials.js';
 import { der, derObjectId, derString, toCertificatePem } from '../protocol/tls/self-signed.js';
@@ -7,15 +7,15 @@ const DAY_MS = 86_400_000;
 const DER_SEQUENCE = 0x30;
 const DER_TRUE = Buffer.from('0101ff', 'hex');
 const PURPOSES = { serverAuth: '2b06010505070301', clientAuth: '2b06010505070302' } as const;
-/** The content of the key usage's bit string. */
+/** The DER bit string of each X.509 key usage, in hex. */
 const USAGES = { digitalSignature: '0780', keyEncipherment: '0520', keyCertSign: '0204' } as const;
 const SIGNATURES = { sha256: '2a8648ce3d040302', sha1: '2a8648ce3d0401' } as const;
 
 export interface CertificateOptions {
-  /** The start and the end of the validity, in days from now. */
+  /** The start and the end of the certificate's validity, in days from now. */
   readonly from?: number;
   readonly days?: number;
-  /** Separated by commas. */
+  /** The extended key usages, separated by commas, such as `serverAuth,clientAuth`. */
   readonly purposes?: string;
   readonly usage?: keyof typeof USAGES;
   /** A name constraint: the only permitted DNS domain. */
@@ -31,10 +31,10 @@ export function generateKeys(): KeyPairKeyObjectResult {
 export class TestCertificateAuthority {
   readonly name: string;
   readonly keys: KeyPairKeyObjectResult;
-  /** Its own certificate, PEM. */
+  /** The CA's own certificate, in PEM format. */
   readonly ca: string;
 
-  /** A root, or an intermediate if it has an `issuer`. */
+  /** Creates a root CA, or an intermediate CA if `options.issuer` is set. */
   constructor(
     name = 'Example Root',
     options: CertificateOptions & { readonly issuer?: TestCertificateAuthority } = {},
@@ -44,12 +44,17 @@ export class TestCertificateAuthority {
     this.ca = (options.issuer ?? this).#issue(name, this.keys, true, { usage: 'keyCertSign', ...options });
   }
 
-  /** Another certificate with the same name and key: a renewal, or with an `issuer` a cross-signed copy. */
+  /**
+   * Returns another CA certificate with the same name and key: a renewal, or a cross-signed copy if `issuer` is set.
+   */
   reissue(options: CertificateOptions & { readonly issuer?: TestCertificateAuthority } = {}): string {
     return new TestCertificateAuthority(this.name, { ...options, keys: this.keys }).ca;
   }
 
-  /** The files of a node. `between`: issued by a new intermediate, which follows it in `cert`. */
+  /**
+   * Returns a node's PEM files. With `viaIntermediate`, a new intermediate CA issues the certificate and follows it in
+   * `cert`.
+   */
   issueNodeCertificate(
     name: string,
     options: CertificateOptions & { readonly viaIntermediate?: boolean } = {},

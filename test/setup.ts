@@ -1,16 +1,17 @@
-/** Set-up of every mocha run: source maps in stacks, and an unhandled rejection fails the test during which it happened. */
+/** Global mocha setup: enables source maps in stack traces, and makes an unhandled rejection fail the current test. */
 import { config } from 'chai';
 
 const rejections = new Set<unknown>();
 
-// The compiler finds assertions that do not exist. Proxies that would find them too take a tenth of the time of all unit tests.
+// The compiler already rejects misspelled assertions. Chai's proxies, which do the same, cost 10 % of the unit test
+// time.
 config.useProxy = false;
 
 process.setSourceMapsEnabled(true);
-// The cluster of whoever runs the tests is not theirs.
+// Keep the tests from connecting to the developer's own cluster.
 delete process.env['CONCORD_CONNECT'];
 
-// The library, the terminal and the tests must not pass an option that a call ignores.
+// Fail the test if the library, the CLI or a test passes an option that a call ignores.
 process.on('warning', (warning: NodeJS.ErrnoException) => {
   if (warning.code === 'CONCORD_UNKNOWN_OPTION') rejections.add(warning);
 });
@@ -24,7 +25,7 @@ function throwCollected(): void {
 
 const nextIteration = () => new Promise<void>((resolve) => setImmediate(resolve));
 
-/** Root hooks: mocha finds them by this name. */
+/** Mocha's root hooks. Mocha finds them by this export name. */
 export const mochaHooks = {
   beforeAll(): void {
     process.on('unhandledRejection', (reason) => rejections.add(reason));

@@ -5,7 +5,7 @@ import { readCheckpointMetadata } from '../node/storage/checkpoint-head.js';
 import { RowPacker } from '../node/world/packed-rows.js';
 import { rowsAfter, type StateStoreProvider } from '../node/world/state-store.js';
 
-/** Replaces the value of the first row of a table in the checkpoint of a group. `data`: the node's data directory. */
+/** Changes the first row of a table in a Raft group's checkpoint. `data` is the node's data directory. */
 export async function alterRow(
   stores: StateStoreProvider,
   data: string,
@@ -26,7 +26,7 @@ export async function alterRow(
   await promisify(store.close.bind(store))();
 }
 
-/** For the table `messages`: changes the last byte of the last body in the row. */
+/** Flips a bit in a row's last byte. In the `messages` table, that byte belongs to the row's last message body. */
 export function alterLastByte(value: Buffer): Buffer {
   return Buffer.concat([value.subarray(0, -1), Buffer.from([(value.at(-1) ?? 0) ^ 1])]);
 }

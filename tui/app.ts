@@ -1,4 +1,4 @@
-/** The screen of `concord`, put together: terminal, store, keys, picture. No JSX here, so that the environment is set first. */
+/** Assembles the TUI from its TTY, store, key handling and view. Has no JSX, so that `NODE_ENV` is set first. */
 import './env.js';
 import { createDeferred, withTimeout } from './control-flow.js';
 import { NO_NAMES } from './grammar/complete.js';
@@ -20,16 +20,12 @@ import { createTheme } from './view/look.js';
 import { mountScreen } from './view/mount.js';
 import { exitOutputLines } from './view/output-rows.js';
 
-/** Ages move once a second, and ten times while a command runs. */
+/** Interval at which displayed ages update. A faster one applies while a command runs. */
 const TICK_MS = 1000;
 const FAST_TICK_MS = 100;
-/** How long leaving may take before the program ends all the same, ms. */
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 
-/**
- * Shows the screen until the person leaves or a signal ends it. Resolves with the exit code, the terminal given back and
- * `context.leave` done. Needs a terminal on stdin and stdout.
- */
+/** Runs the TUI until the user quits or a signal ends it, cleans up and resolves with the exit code. Needs a TTY. */
 export async function runScreen(context: ScreenContext): Promise<number> {
   const theme = createTheme({
     ascii: context.options.ascii || !supportsUnicode(process.env),
@@ -51,7 +47,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   const exit = createDeferred<number>();
   const onReply = (id: number) => {
     if (textScrollOffset(store.get(), id, theme) === 0) return;
-    // A text to be read gets all the room there is.
+    // Close the open panel, so that a long text such as `help` gets all available rows.
     if (store.get().open !== null) store.dispatch({ kind: 'open', panel: null });
     store.dispatch({ kind: 'scroll', to: textScrollOffset(store.get(), id, theme) });
   };
@@ -76,7 +72,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
       onKeys: input.onKeys,
       onTerminate: (signal: TerminationSignal) => exit.resolve(signalExitCode(signal)),
       repaint: () => out.repaint(),
-      // What a recording says is for the screen that shows it.
+      // A replay does not print the recorded output on exit.
       exitLines: () => exitOutputLines(isReplay ? [] : store.get().output, out.columns, theme, systemClock.now()),
     },
     systemClock,
@@ -108,7 +104,6 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   }
 }
 
-/** Everything that the context tells by itself goes into the store. Returns the way to stop. */
 function watchContext(context: ScreenContext, store: ScreenStore): () => void {
   const dispatchView = () => store.dispatch({ kind: 'view', use: context.view.use, focus: context.view.focus });
   dispatchView();
@@ -126,7 +121,6 @@ function watchContext(context: ScreenContext, store: ScreenStore): () => void {
   };
 }
 
-/** The session and the locks of this terminal, if they have changed. */
 function syncSession(context: ScreenContext, store: ScreenStore, when: 'now' | 'soon'): void {
   const [session, heldLocks] = [context.session(), context.heldLocks()];
   const state = store.get();
@@ -137,7 +131,7 @@ function syncSession(context: ScreenContext, store: ScreenStore, when: 'now' | '
   if (!isSame) store.dispatch({ kind: 'session', session, heldLocks }, when);
 }
 
-/** Moves the ages on. Returns the way to stop. */
+/** Dispatches periodic ticks, which advance the displayed ages. Returns a function that stops the ticks. */
 function startTicker(store: ScreenStore, context: ScreenContext): () => void {
   const isRunning = () => store.get().output.some((entry) => entry.form === 'running');
   let timer = systemClock.after(TICK_MS, onTick);

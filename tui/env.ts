@@ -1,4 +1,4 @@
-/** Settings of the process that have to stand before React and Ink load: imported first, for its effect. */
+/** Sets environment variables that React and Ink read when they load. Import this first, for its side effect. */
 
-// React's development build costs half as much again per frame, and keeps an entry of every one.
+// React's development build costs 50 % more per frame, and retains an entry for every frame.
 process.env['NODE_ENV'] ??= 'production';

@@ -1,4 +1,4 @@
-/** What keys do: from events of the keyboard to changes of the state, by the table of keys. */
+/** Translates keyboard events into screen actions, according to the key bindings. */
 import type { EditorCommand } from './editor/editor.js';
 import { LINE_LENGTH_MAX } from './editor/line.js';
 import { formatValue } from './grammar/write.js';
@@ -13,7 +13,6 @@ import type { PanelName, PendingConfirmation, ScreenState } from './session/stat
 import { formatSize } from './spelling.js';
 import type { KeyEvent } from './terminal/key-event.js';
 
-/** What the keys can reach besides the state. */
 export interface InputDependencies {
   readonly context: ScreenContext;
   readonly store: ScreenStore;
@@ -21,23 +20,19 @@ export interface InputDependencies {
   quit(): void;
   repaint(): void;
   suspend(): void;
-  /** Puts a text into the clipboard; false when it is too long for that. */
   copy(text: string): boolean;
-  /** A page of what is on the screen, and how far it can be scrolled. */
+  /** Returns the page size and the maximum scroll offset of the displayed content, in rows. */
   scrollRange(state: ScreenState): { readonly page: number; readonly max: number };
 }
 
-/** Applies keys to the screen. */
 export class InputHandler {
   readonly #deps: InputDependencies;
-  /** ^C on an empty line, times in a row. */
   #interruptCount = 0;
 
   constructor(deps: InputDependencies) {
     this.#deps = deps;
   }
 
-  /** Applies events in order. */
   readonly onKeys = (events: readonly KeyEvent[]): void => {
     for (const event of events) this.#onKey(event);
   };
@@ -81,7 +76,7 @@ export class InputHandler {
     }
   }
 
-  /** Up on an empty line takes back what waits, before it goes through what was run. */
+  /** On an empty prompt, Up moves the last queued line back to the prompt. Returns false if it did not. */
   #unqueueLine(): boolean {
     const line = this.#state.editor.line.text === '' ? this.#deps.runner.unqueueLast() : null;
     if (line !== null) this.#edit({ do: 'type', text: line });
@@ -123,7 +118,7 @@ export class InputHandler {
     this.#deps.runner.submit([line]);
   }
 
-  /** ^C: the command that runs, else the line; on an empty line the second one says how to leave. */
+  /** Ctrl-C cancels the running command, or else clears the line. A repeat on an empty line shows how to quit. */
   #cancel(): void {
     const { runner } = this.#deps;
     if (runner.isBusy) {
@@ -141,7 +136,7 @@ export class InputHandler {
     else this.#edit({ do: 'delete.right' });
   }
 
-  /** While nothing was chosen from the list the key means what it means without one. */
+  /** If no completion candidate is selected, Enter runs the line as usual. */
   #acceptCandidate(): void {
     if (this.#state.editor.completion?.selected === -1) this.#submitLine();
     else this.#edit({ do: 'complete.close' });
@@ -168,13 +163,11 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'help', open });
   }
 
-  /** The key that opened a panel closes it, too. */
   #togglePanel(key: string): void {
     const panel = PANEL_BY_KEY.get(key) ?? null;
     this.#deps.store.dispatch({ kind: 'open', panel: panel === this.#state.open ? null : panel });
   }
 
-  /** The newest answer, as it can be pasted. */
   #copyLastResult(): void {
     const lastDone = this.#state.output.findLast((entry) => entry.form === 'done');
     if (lastDone?.form !== 'done') return;
@@ -194,7 +187,7 @@ export class InputHandler {
     else this.#deps.store.dispatch({ kind: 'scroll', to: 0 });
   }
 
-  /** Shows a moment, or with null goes on; in a recording to its end. */
+  /** Rewinds the display to time `at`. null returns to the live view, or to the end of a replay. */
   #rewindTo(at: number | null): void {
     const { isReplay, recording } = this.#deps.context;
     const time = at ?? (isReplay ? recording.endTime : null);
@@ -202,7 +195,7 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'stand', at: time });
   }
 
-  /** Up, left, home and what stands left on the keyboard go back. Whoever comes to the present stays in it. */
+  /** Steps through the history: Up, Left, Home and `,` go back. Reaching the present resumes the live view. */
   #stepHistory(step: RewindStep, name: string): void {
     const { past, now } = this.#state;
     if (past === null) return;
@@ -211,7 +204,7 @@ export class InputHandler {
     this.#rewindTo(direction === 1 && at >= now ? null : at);
   }
 
-  /** Help and panels begin at their top, output at its end: up and down turn round. */
+  /** Help and panels scroll from their top but the output from its end, so their direction is inverted. */
   #scroll(pages: 1 | -1, name: string): void {
     const { page, max } = this.#deps.scrollRange(this.#state);
     const rows = name.startsWith('page') ? page : 1;
@@ -220,7 +213,7 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'scroll', to });
   }
 
-  /** One line goes into the line; several are asked about and then run one after the other. */
+  /** Inserts a single pasted line into the prompt. Several lines need confirmation, and then run in order. */
   #onPaste(text: string, isTruncated: boolean): void {
     const { question, help, editor } = this.#state;
     if (question || help) return;
@@ -244,7 +237,6 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'question', question });
   }
 
-  /** A question is answered with a single key. */
   #typeAnswer(text: string): void {
     if (text.toLowerCase() === 'y') this.#resolveConfirmation(true);
     else if (text.toLowerCase() === 'n') this.#resolveConfirmation(false);
@@ -279,7 +271,6 @@ function isScreenKeyAction(handlers: object, action: KeyAction): action is Scree
   return Object.hasOwn(handlers, action);
 }
 
-/** Where keys have their meaning at the moment, innermost first. */
 function activeKeyScopes(state: ScreenState): readonly KeyScope[] {
   if (state.question) return ['question'];
   if (state.help) return ['help'];

@@ -1,8 +1,8 @@
-/** One table of keys: what each does where, and the words of the help that is made from it. */
+/** The key bindings: the action of each key in each scope, and its help text. */
 import type { SimpleEdit } from './editor/editor.js';
 import type { PanelName } from './session/state.js';
 
-/** What a key can ask of the screen. */
+/** A key action that the screen handles, rather than the line editor. */
 export type ScreenKeyAction =
   | 'run'
   | 'complete'
@@ -26,18 +26,16 @@ export type ScreenKeyAction =
   | 'suspend'
   | 'question.cancel';
 
-/** What a key can ask for. */
 export type KeyAction = SimpleEdit | ScreenKeyAction;
 
-/** Where a key has a meaning: the innermost that knows it wins. */
+/** The UI mode in which a key binding applies. The innermost active scope that binds a key wins. */
 export type KeyScope = 'line' | 'past' | 'list' | 'search' | 'question' | 'help';
 
-/** One row of the table. */
 export interface KeyBinding {
   readonly keys: readonly string[];
   readonly action: KeyAction;
   readonly scope: KeyScope;
-  /** Words for the help; '' for second names that need none. */
+  /** The text on the help screen; '' omits the binding from it. */
   readonly help: string;
 }
 
@@ -48,7 +46,6 @@ const bind = (scope: KeyScope, action: KeyAction, keys: string, help: string): K
   help,
 });
 
-/** All keys. */
 export const KEY_BINDINGS: readonly KeyBinding[] = [
   bind('line', 'run', 'enter', 'run the command'),
   bind('line', 'complete', 'tab', 'complete; press again to select'),
@@ -115,7 +112,6 @@ export const KEY_BINDINGS: readonly KeyBinding[] = [
   bind('help', 'repaint', 'ctrl+l', ''),
 ];
 
-/** The panel that each of the keys for `open` opens, and closes again. */
 export const PANEL_KEYS: Readonly<Record<PanelName, string>> = {
   raft: 'f2',
   queues: 'f3',
@@ -131,13 +127,10 @@ const ACTION_BY_SCOPE_AND_KEY = new Map<string, KeyAction>(
   KEY_BINDINGS.flatMap((binding) => binding.keys.map((name) => [`${binding.scope} ${name}`, binding.action] as const)),
 );
 
-/** The keys that have a meaning while time stands still, and what they lead to. */
 export const REWIND_BINDINGS: readonly KeyBinding[] = KEY_BINDINGS.filter(({ scope }) => scope === 'past');
 
-/** The key that stops time. */
 export const REWIND_KEY = 'f9';
 
-/** What a key asks for in the innermost of these places that knows it, or undefined. */
 export function findKeyAction(name: string, scopes: readonly KeyScope[]): KeyAction | undefined {
   for (const scope of scopes) {
     const action = ACTION_BY_SCOPE_AND_KEY.get(`${scope} ${name}`);
@@ -146,7 +139,7 @@ export function findKeyAction(name: string, scopes: readonly KeyScope[]): KeyAct
   return undefined;
 }
 
-/** A key as help shows it: `^R`, `Alt-B`, `PgUp`. */
+/** Formats a key name for the help screen: `^R`, `Alt-B`, `PgUp`. */
 export function formatKey(name: string): string {
   const parts = name.split('+');
   const last = parts.at(-1) ?? '';
@@ -156,7 +149,6 @@ export function formatKey(name: string): string {
   return [...parts.slice(0, -1).map((part) => part[0]?.toUpperCase() + part.slice(1)), label].join('-');
 }
 
-/** The first keys of a row. */
 export function formatKeys({ keys }: KeyBinding): string {
   return keys.slice(0, 2).map(formatKey).join(' ');
 }

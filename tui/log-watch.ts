@@ -1,4 +1,4 @@
-/** Reads the newest entries of the log of the group in focus for as long as the panel that shows them is open; while time stands still those up to then. */
+/** Polls the focused group's latest Raft log entries while the Raft panel is open, up to the displayed time. */
 import type { Timer } from '../protocol/env.js';
 import type { ScreenStore } from './runner.js';
 import type { ScreenContext } from './session/context.js';
@@ -6,11 +6,10 @@ import { focusedGroup } from './session/selectors.js';
 import type { ScreenState } from './session/state.js';
 import type { ScreenClock } from './session/store.js';
 
-/** Entries asked for, and how long after an answer the next question waits, ms. */
 const ENTRY_COUNT = 40;
 const POLL_INTERVAL_MS = 1000;
 
-/** Begins to watch whether it is open. `shown`: what the screen shows, be it earlier. Returns the way to stop. */
+/** `getDisplayed` returns the displayed state, which can be rewound. Returns a function that stops polling. */
 export function pollRaftLog(
   context: ScreenContext,
   store: ScreenStore,
@@ -20,7 +19,7 @@ export function pollRaftLog(
   const controller = new AbortController();
   let timer: Timer | null = null;
   let isReading = false;
-  /** The moment of which it was read last; null for the present. */
+  /** The rewind time of the last read; null for the live view. */
   let lastReadTime: number | null = null;
   const read = async (): Promise<void> => {
     timer = null;
@@ -34,10 +33,10 @@ export function pollRaftLog(
     isReading = false;
     if (controller.signal.aborted || store.get().open !== 'raft') return clearLog();
     timer = clock.after(POLL_INTERVAL_MS, () => void read());
-    // While there is no leader what it told last is still the newest that is known.
+    // A read fails while the group has no leader. The previous entries are then still the newest known.
     if (ok && Array.isArray(result)) store.dispatch({ kind: isRewound ? 'earlier' : 'log', rows: result }, 'soon');
   };
-  /** Nobody is to take it for what is in the log later on. */
+  /** Clears the entries, so that they are not mistaken for the current log later. */
   const clearLog = () => {
     if (store.get().log.length > 0) store.dispatch({ kind: 'log', rows: [] });
   };
@@ -62,7 +61,6 @@ function rewindTimeOf({ past }: ScreenState): number | null {
   return past?.at ?? null;
 }
 
-/** The index of the last entry that any node has of the group in focus. */
 function highestLastIndex(state: ScreenState): number {
   const group = focusedGroup(state);
   return Math.max(0, ...Object.values(state.nodes).map(({ groups }) => groups[group]?.last ?? 0));

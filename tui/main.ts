@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The `concord` executable: the words of the shell in, an exit code out. No JSX here: what Ink needs has to stand before it loads. */
+/** The `concord` executable. Has no JSX, because the environment must be set before Ink loads. */
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { CommanderError } from 'commander';
@@ -12,13 +12,13 @@ import { onLoginWarning } from './session/login.js';
 import { runProgram } from './shell/program.js';
 import { supportsFullScreen } from './terminal/environment.js';
 
-/** The screen needs a terminal on both sides. */
+/** Opens the TUI if both stdin and stdout are a TTY, and line mode otherwise. */
 async function runInteractive(options: GlobalOptions): Promise<number> {
   const isTty = process.stdin.isTTY === true && process.stdout.isTTY === true;
   if (!isTty || options.plain || options.json || !supportsFullScreen(process.env)) return runStdin(options);
-  // A line on stderr would damage the screen.
+  // A warning on stderr would garble the screen.
   onLoginWarning(() => {});
-  // Not before: a program that `with-lock` starts would have it too, and npm install less there.
+  // Set `NODE_ENV` only here: a child of `with-lock` would inherit it, and npm would skip dev dependencies.
   await import('./env.js');
   const { runTui } = await import('./shell/screen-mode.js');
   return runTui(options);
@@ -36,7 +36,7 @@ function version(): string {
   return version;
 }
 
-/** True when an argument was no UTF-8: Node has put U+FFFD in its place, but Linux still knows the bytes. */
+/** True if an argument was not UTF-8. Node.js substitutes U+FFFD, but Linux still has the original bytes. */
 function hasInvalidUtf8(args: readonly string[]): boolean {
   const hasReplacement = args.some((arg) => arg.includes('\uFFFD'));
   return hasReplacement && tryOr(() => !isUtf8(readFileSync('/proc/self/cmdline')), false);
@@ -80,11 +80,11 @@ async function main(): Promise<number> {
         import('./shell/batch-mode.js').then(({ runBatchFiles }) => runBatchFiles(files, options)),
     });
   } catch (error) {
-    // Commander has said what is wrong already.
+    // Commander has already printed the error.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
     throw error;
   }
 }
 
-// Not left to the event loop: an input that is still open would keep it alive.
+// Exit explicitly, because an open stdin would keep the event loop alive.
 process.exit(await finishOutput(await main()));

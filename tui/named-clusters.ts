@@ -1,4 +1,4 @@
-/** Clusters by name: a file of the user has the addresses of each. */
+/** Resolves cluster names to addresses, using the user's `clusters.yaml`. */
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
@@ -15,19 +15,17 @@ import { homeDirectory } from './cluster/user-folder.js';
 import { findClosestName } from './grammar/nearest.js';
 import { readSecretFile } from './session/secret-file.js';
 
-/** The file of the user who runs this process. XDG says that relative paths are ignored. */
+/** Returns the path of this user's `clusters.yaml`. As XDG requires, a relative `XDG_CONFIG_HOME` is ignored. */
 export function clustersFilePath(home = homeDirectory(), configHome = process.env['XDG_CONFIG_HOME'] ?? ''): string {
   return join(isAbsolute(configHome) ? configHome : join(home, '.config'), 'concord', 'clusters.yaml');
 }
 
-/** What the file says of a cluster. */
 export interface NamedCluster {
   readonly addresses: readonly string[];
-  /** Absolute, or null. */
   readonly secretFile: string | null;
 }
 
-/** A cluster by its name in the file: addresses, or `nodes` and `secret_file`. @throws ConcordError USAGE, BAD_CONFIG */
+/** Reads a cluster's entry: addresses, or `nodes` and `secret_file`. @throws ConcordError USAGE, BAD_CONFIG */
 export function findNamedCluster(name: string, file: string): NamedCluster {
   const clusters = readClusters(file);
   const entry = clusters[name];
@@ -53,8 +51,8 @@ export function findNamedCluster(name: string, file: string): NamedCluster {
 }
 
 /**
- * Adds the recorded members if the entry is for the cluster of this machine's node. A shared address shows that. If
- * all addresses of the entry have changed since it was written, its secret still does.
+ * Adds the recorded member addresses if the entry is for the cluster of this machine's node. That is the case if they
+ * share an address or, should all addresses have changed, if the entry's secret matches the node.
  */
 export function withKnownMembers(
   { addresses, secretFile }: NamedCluster,
@@ -74,7 +72,7 @@ function isSecretFor(secretFile: string, certFile: string): boolean {
     const root = keyIdOf(new X509Certificate(readFileSync(certFile)));
     return parseSecrets(readSecretFile(secretFile), secretFile).some((secret) => secret.authorityId.equals(root));
   } catch {
-    // The login reports an unusable secret.
+    // An unusable secret is reported later, at login.
     return false;
   }
 }
@@ -87,7 +85,7 @@ function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
   return value instanceof Object && !Array.isArray(value);
 }
 
-/** What stands in the file; an empty object when there is none. */
+/** Returns an empty object if the file does not exist. */
 function readClusters(file: string): Readonly<Record<string, unknown>> {
   let text: string;
   try {

@@ -1,4 +1,4 @@
-/** The options of `concord` itself, which may stand before or after a word. */
+/** The global options of `concord`, which can precede or follow a command. */
 import { type Command, InvalidArgumentError } from 'commander';
 import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
@@ -6,41 +6,38 @@ import type { FaultMode } from './cluster/types.js';
 import { parseWaitTime } from './grammar/value.js';
 import type { LoginSource } from './session/login.js';
 
-/** The options as commander returns them. */
 export interface GlobalOptions {
   readonly connect: readonly string[];
-  /** How it is shown there who asks. */
   readonly login: LoginSource;
   /** Present if `connect` and `login` come from the settings of this machine's node. */
   readonly isOwnNode?: true;
-  /** A file with a secret; null for what else says one. */
+  /** The path from `--secret-file`; null if the secret comes from another source. */
   readonly secretFile: string | null;
   readonly cluster: string;
   readonly clientId: string;
   readonly temp: boolean;
-  /** The configuration of the local cluster; null for the one that comes with Concord. */
+  /** The local cluster's configuration file; null for the bundled one. */
   readonly config: string | null;
-  /** The data folder of the local cluster; null for that of its configuration. */
+  /** The local cluster's data directory; null for the one in its configuration. */
   readonly data: string | null;
   readonly faults: boolean;
   readonly faultsHoldWrites: boolean;
   readonly plain: boolean;
   readonly json: boolean;
-  /** Print only the values of answers that have some. This is the option in front of a word; a word may have the same option behind it. */
+  /** Print only the values of results. This is `--raw` before the command, which can also have its own `--raw`. */
   readonly raw: boolean;
   readonly readonly: boolean;
   readonly ascii: boolean;
   readonly follow: boolean;
   readonly stopOnError: boolean;
-  /** Time for each command, ms. */
+  /** Timeout of each command, in ms. */
   readonly timeout: number;
-  /** The same time, if it was given for the only word that is run: then the word also waits no longer than this. */
+  /** `--timeout` in ms, if it was given for a single command. It then also limits how long that command waits. */
   readonly explicitTimeout?: number;
 }
 
 const DEFAULT_TIMEOUT_MS = 5000;
 
-/** The options when none is given. */
 export const DEFAULT_OPTIONS: GlobalOptions = {
   connect: [],
   login: { by: 'variable' },
@@ -62,7 +59,7 @@ export const DEFAULT_OPTIONS: GlobalOptions = {
   timeout: DEFAULT_TIMEOUT_MS,
 };
 
-/** Adds the options to a command. They have no defaults here: an option that is not given is not set. */
+/** Registers the global options without defaults, so that an option that is not given stays unset. */
 export function addGlobalOptions(command: Command): Command {
   return command
     .option(
@@ -94,15 +91,15 @@ export function addGlobalOptions(command: Command): Command {
     );
 }
 
-/** The faults that nodes are to take; undefined when the options ask for none. */
 export function faultModeOf(options: Pick<GlobalOptions, 'faults' | 'faultsHoldWrites'>): FaultMode | undefined {
   if (options.faultsHoldWrites) return 'hold-writes';
   return options.faults ? 'on' : undefined;
 }
 
 /**
- * The options, with the addresses of the cluster that they name. `usual`: without addresses CONCORD_CONNECT counts. That is for commands that use a cluster, and
- * not for those that measure or break one. @throws ConcordError USAGE, BAD_CONFIG
+ * Resolves the cluster's addresses and login. With `useDefaultCluster`, an unspecified cluster comes from
+ * CONCORD_CONNECT or this machine's node. Commands that benchmark or break a cluster must not set it.
+ * @throws ConcordError USAGE, BAD_CONFIG
  */
 export async function resolveAddresses(options: GlobalOptions, useDefaultCluster: boolean): Promise<GlobalOptions> {
   const { connect, temp, config, data } = options;
@@ -121,7 +118,7 @@ export async function resolveAddresses(options: GlobalOptions, useDefaultCluster
   }
 }
 
-/** The given addresses; or, if the name of a cluster is given instead, its addresses. @throws ConcordError USAGE, BAD_CONFIG */
+/** Resolves a cluster name to its addresses; addresses pass through. @throws ConcordError USAGE, BAD_CONFIG */
 async function resolveConnection(
   connect: readonly string[],
   { secretFile }: Pick<GlobalOptions, 'secretFile'>,
@@ -134,14 +131,14 @@ async function resolveConnection(
   return { connect: withKnownMembers(named), login: loginFor(secretFile ?? named.secretFile) };
 }
 
-/** The node of this machine, for whoever may read what it is known by. Where there is none, nothing is said of a local cluster. */
+/** Returns the connection settings of this machine's node; null if there is none or this user cannot read them. */
 async function findOwnConnection(): Promise<Pick<GlobalOptions, 'connect' | 'login'> | null> {
   const { findOwnNode, connectionForNode } = await import('./own-node.js');
   const node = findOwnNode();
   return node === null ? null : connectionForNode(node);
 }
 
-/** The name of a cluster has neither a port nor a comma. */
+/** Distinguishes a cluster name from addresses: a name has neither a port nor a comma. */
 const CLUSTER_NAME_PATTERN = /^[^\s:,]+$/;
 
 function parseAddresses(text: string): string[] {

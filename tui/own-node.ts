@@ -22,11 +22,9 @@ type EnvVariables = Readonly<Record<string, string | undefined>>;
 export interface OwnNode {
   /** The settings file; '' if the node is configured by variables alone. */
   readonly file: string;
-  /** The environment of this process names the node. */
   readonly isFromVariables: boolean;
   readonly id: string;
   readonly listen: string;
-  /** Where this machine reaches the node. */
   readonly address: string;
   /** The addresses in `peers` and `join`. */
   readonly seeds: readonly string[];
@@ -52,7 +50,7 @@ export function findOwnNode(variables: EnvVariables = process.env): OwnNode | nu
   const configPath = variables[toEnvVarName('config')] ?? '';
   const hasVariables = configPath !== '' || Boolean(variables[toEnvVarName('listen')]);
   const file = configPath !== '' ? resolve(configPath) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
-  // An unreadable file that was named must be an error. Otherwise the command would start a local cluster.
+  // A settings file that was named but is unreadable must be an error, or the command would start a local cluster.
   return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromVariables: hasVariables };
 }
 
@@ -96,14 +94,14 @@ export function connectionForNode(
   return isReadable(node.files.key) ? { connect, login: { by: 'node', ...node.files } } : null;
 }
 
-/** The node's address, then every other member's that is known here, because the node itself can be down. */
+/** Returns the node's address, then those of all other known members, because the node itself can be down. */
 export function clusterAddresses({ address, seeds, data, files }: OwnNode): string[] {
   const isFromSetup = dirname(files.cert) === dirname(MEMBER_ADDRESSES_FILE);
   const recorded = [...readStoredAddresses(data), ...(isFromSetup ? readMemberAddresses() : [])];
   return filterValidAddresses([address, ...recorded, ...seeds]);
 }
 
-/** The addresses in the node's identity file (node/storage/identity.ts); none if it is lost or damaged. */
+/** Returns the addresses in the node's `identity.json`; none if that file is missing or corrupt. */
 function readStoredAddresses(data: string): unknown[] {
   if (data === '') return [];
   return tryOr(() => Object.values(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')).addresses), []);

@@ -1,4 +1,4 @@
-/** Runs lines one after the other: asks before what destroys, gives up on request, keeps what waits in a bounded queue. */
+/** Runs the TUI's command lines one at a time, with a bounded queue, confirmation and cancellation. */
 import { ConcordError } from '../protocol/errors.js';
 import { isBlankLine } from './grammar/index.js';
 import type { ScreenContext } from './session/context.js';
@@ -11,14 +11,11 @@ import type { ReducerStore } from './session/store.js';
 interface QueuedLine {
   readonly id: number;
   readonly line: string;
-  /** The answer to its question was given: nothing is asked again. */
   readonly confirmed: boolean;
 }
 
-/** The store of the screen. */
 export type ScreenStore = ReducerStore<ScreenState, ScreenAction>;
 
-/** Runs the lines of one screen. */
 export class CommandRunner {
   readonly #context: ScreenContext;
   readonly #store: ScreenStore;
@@ -26,10 +23,9 @@ export class CommandRunner {
   readonly #onReply: (id: number) => void;
   #queue: QueuedLine[] = [];
   #running: { readonly id: number; readonly controller: AbortController } | null = null;
-  /** The line whose question is open. */
   #unconfirmed: QueuedLine | null = null;
 
-  /** `answered` is told the entry of a reply that nothing else follows at once. */
+  /** `onReply` receives the output entry ID of a reply if no further line is queued. */
   constructor(context: ScreenContext, store: ScreenStore, quit: () => void, onReply: (id: number) => void) {
     this.#context = context;
     this.#store = store;
@@ -37,12 +33,11 @@ export class CommandRunner {
     this.#onReply = onReply;
   }
 
-  /** True while a command runs. */
   get isBusy(): boolean {
     return this.#running !== null;
   }
 
-  /** Puts lines behind those that wait. Blank ones and comments are passed over; when there is no room for all, none is taken. */
+  /** Queues the lines, skipping blank lines and comments. If they do not all fit, none is queued. */
   submit(lines: readonly string[]): void {
     const nonBlank = lines.filter((line) => !isBlankLine(line));
     if (nonBlank.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
@@ -57,7 +52,6 @@ export class CommandRunner {
     this.#runNext();
   }
 
-  /** Takes back the line that was typed last and waits; null when none does. */
   unqueueLast(): string | null {
     const last = this.#queue.pop();
     if (last === undefined) return null;
@@ -65,7 +59,7 @@ export class CommandRunner {
     return last.line;
   }
 
-  /** Gives up the command that runs and forgets those that wait. Its reply still comes and says what became of it. */
+  /** Cancels the running command and drops the queued lines. The command's reply still reports its outcome. */
   cancel(): void {
     this.#clearQueue();
     if (!this.#running) return;
@@ -73,10 +67,7 @@ export class CommandRunner {
     this.#running.controller.abort();
   }
 
-  /**
-   * Closes the question. For that of a line `line` is what is run then, null leaves it and forgets what waits behind it; for a
-   * question of another kind the queue only goes on.
-   */
+  /** Closes the confirmation prompt. If it concerned a queued line, runs `line`, or with null drops the queue. */
   resolveConfirmation(line: string | null): void {
     const unconfirmed = this.#unconfirmed;
     this.#unconfirmed = null;
@@ -90,7 +81,7 @@ export class CommandRunner {
     this.#runNext();
   }
 
-  /** Leaves, and asks before that where it stops the nodes under other programs. `line` is the one that leaves, if it is one. */
+  /** Quits, after confirmation if that stops nodes that other clients use. `line` is the `exit` line, if any. */
   requestQuit(line: QueuedLine | null = null): void {
     const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit());
     if (text === null) {
@@ -103,7 +94,7 @@ export class CommandRunner {
   }
 
   #runNext(): void {
-    // While anything is asked nothing new begins: the answer comes back here.
+    // No command starts while a confirmation is open. `resolveConfirmation` resumes the queue.
     if (this.#running || this.#store.get().question) return;
     const queued = this.#queue.shift();
     if (!queued) return;
@@ -151,7 +142,7 @@ export class CommandRunner {
   }
 }
 
-/** `execute` never rejects; should it do so all the same, the person gets to know. */
+/** Builds an INTERNAL error reply in case `execute` rejects, which it never should. */
 function internalErrorReply(command: string, cause: unknown): Reply {
   const { code, message, definite, hint, details } = new ConcordError('INTERNAL', String(cause));
   const error = { code, message, definite, hint, details };

@@ -1,6 +1,6 @@
-/** Numbers and times in words: `4m 12s`, `3.2 s`, `1,042`, `12:04:31`. */
+/** Formats numbers, sizes and times for display: `4m 12s`, `3.2s`, `1,042`, `12:04:31`. */
 
-/** An age or a duration, two units at most. */
+/** Formats a duration with at most two units: `3.2s`, `4m 12s`. */
 export function formatDuration(ms: number): string {
   const seconds = Math.max(0, ms) / 1000;
   if (seconds < 10) return `${(Math.floor(seconds * 10) / 10).toFixed(1)}s`;
@@ -12,18 +12,16 @@ export function formatDuration(ms: number): string {
   return `${Math.floor(hours / 24)}d ${hours % 24}h`;
 }
 
-/** An age in whole seconds, so that a row changes once a second. */
+/** Formats an age in whole seconds, so that its row changes only once per second. */
 export function formatAge(ms: number): string {
   return ms < 10_000 ? `${Math.floor(Math.max(0, ms) / 1000)}s` : formatDuration(ms);
 }
 
-/** A latency: `0.8ms`, `2.1ms`, `340ms`, `1.2s`. */
 export function formatLatency(ms: number): string {
   if (ms < 10) return `${ms.toFixed(1)}ms`;
   return ms < 1000 ? `${Math.round(ms)}ms` : `${(ms / 1000).toFixed(1)}s`;
 }
 
-/** A count with thousands apart: `1,042`. */
 export function formatCount(value: number): string {
   return Math.round(value)
     .toString()
@@ -34,20 +32,19 @@ export function formatCountOrDash(value: number | null): string {
   return value === null ? '-' : formatCount(value);
 }
 
-/** A count in at most five characters: `212`, `1,042`, `12.4k`, `1.2M`. */
+/** Formats a count in at most five characters: `212`, `1,042`, `12.4k`, `1.2M`. */
 export function formatCompact(value: number): string {
   if (value < 10_000) return formatCount(value);
   return value < 999_950 ? `${(value / 1000).toFixed(value < 99_950 ? 1 : 0)}k` : `${(value / 1e6).toFixed(1)}M`;
 }
 
-/** A rate a second: `0`, `3.5`, `38`, `12.4k`. */
 export function formatRate(perSecond: number): string {
   if (perSecond < 0.05) return '0';
   if (perSecond < 10) return perSecond.toFixed(1);
   return perSecond < 10_000 ? formatCount(perSecond) : `${(perSecond / 1000).toFixed(1)}k`;
 }
 
-/** A size: `512 B`, `1.2 MB`. */
+/** Formats a size in decimal units: `512 B`, `1.2 MB`. */
 export function formatSize(bytes: number): string {
   const units = ['B', 'kB', 'MB', 'GB', 'TB'];
   const exponent = Math.min(units.length - 1, Math.max(0, Math.floor(Math.log10(Math.max(1, bytes)) / 3)));
@@ -55,18 +52,15 @@ export function formatSize(bytes: number): string {
   return `${exponent === 0 || scaled >= 100 ? Math.round(scaled) : scaled.toFixed(1)} ${units[exponent]}`;
 }
 
-/** A plural: `1 group`, `2 groups`. */
 export function pluralize(value: number, noun: string): string {
   return `${formatCount(value)} ${noun}${value === 1 ? '' : 's'}`;
 }
 
-/** The local time of day of a moment. */
 export function formatTime(wall_ms: number): string {
   const date = new Date(wall_ms);
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map(padTwoDigits).join(':');
 }
 
-/** The same to the millisecond. */
 export function formatTimeWithMs(wall_ms: number): string {
   return `${formatTime(wall_ms)}.${String(Math.floor(wall_ms) % 1000).padStart(3, '0')}`;
 }
@@ -75,7 +69,7 @@ function padTwoDigits(value: number): string {
   return String(value).padStart(2, '0');
 }
 
-/** True when there is nothing to say of a value: a dash stands for it in a table. */
+/** True for a value that a table shows as a dash. */
 export function isEmptyValue(value: unknown): boolean {
   return value === null || value === undefined || value === '' || (Array.isArray(value) && value.length === 0);
 }

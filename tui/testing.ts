@@ -9,10 +9,7 @@ import { LOCAL_NODES_MAX, type NodeAction } from './cluster/types.js';
 export interface TestClusterOptions {
   /** The number of nodes, from 1 to 9. Their ids are `n1`, `n2` and so on. Default: 3. */
   readonly nodes?: number;
-  /**
-   * Enables fault injection, so that commands such as `concord partition` and `concord drill` work on this cluster.
-   * Default: false.
-   */
+  /** Enables fault injection, which `concord partition` and `concord drill` need. Default: false. */
   readonly faults?: boolean;
 }
 
@@ -21,10 +18,7 @@ export interface TestClusterOptions {
  * `await using` closes the cluster.
  */
 export interface TestCluster extends AsyncDisposable {
-  /**
-   * The cluster's temporary data directory. Pass it to the CLI as `--data` to inspect the cluster or run a drill
-   * against it.
-   */
+  /** The cluster's temporary data directory. Pass it to the CLI as `--data` to inspect it or run a drill. */
   readonly folder: string;
   /** The node ids, such as `['n1', 'n2', 'n3']`. */
   readonly nodes: readonly string[];
@@ -88,7 +82,7 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   };
   try {
     await Promise.all(cluster.nodes.map((node) => supervisor.control('start', node)));
-    // The first command is answered when the nodes have met and have a leader.
+    // The first request returns only after the nodes have connected and elected a leader.
     const probe = await connect({ nodes: addresses, timeout_ms: BOOTSTRAP_TIMEOUT_MS });
     await probe.queue('first').counts();
     await probe.close();
@@ -99,5 +93,5 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   return cluster;
 }
 
-/** How long nodes may take to meet for the first time, ms: a machine that runs tests is busy. */
+/** Generous, because a machine that runs tests is busy. */
 const BOOTSTRAP_TIMEOUT_MS = 60_000;

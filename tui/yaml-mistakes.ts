@@ -1,4 +1,4 @@
-/** What is wrong with a YAML document before anybody looks at what it says. */
+/** Finds syntax errors in a YAML document, before its contents are validated. */
 import { type Document, isAlias, isMap, isNode, visit, type YAMLError } from 'yaml';
 
 /** A message about the character at `offset` of a file. */
@@ -8,14 +8,13 @@ export interface SourceMessage {
 }
 
 export interface YamlProblem extends SourceMessage {
-  /** The parser's name for it; null for one that the parser does not see. */
+  /** The YAML parser's error code; null for an error that the parser does not report. */
   readonly code: YAMLError['code'] | null;
 }
 
-/** All mistakes of a document that was parsed. */
 export function findYamlErrors(document: Document): YamlProblem[] {
   const errors = document.errors.map(({ pos: [offset], message, code }) => {
-    // The parser gives advice to programmers.
+    // The parser's own message for several documents is aimed at programmers.
     const hasMultipleDocs = code === 'MULTIPLE_DOCS';
     const multipleDocsMessage =
       'the file must contain only one YAML document: remove the --- line that starts a second one';
@@ -24,7 +23,7 @@ export function findYamlErrors(document: Document): YamlProblem[] {
   return errors.length > 0 ? errors : findUndefinedAliases(document);
 }
 
-/** The parser notices them when the values are made, and does not say where they stand. */
+/** The parser detects undefined aliases only when it builds the values, and does not report their position. */
 function findUndefinedAliases(document: Document): YamlProblem[] {
   const anchors = new Set<string>();
   const errors: YamlProblem[] = [];
@@ -41,7 +40,7 @@ function findUndefinedAliases(document: Document): YamlProblem[] {
 /** Text copied from a web page or a chat, for which the parser would report an error at another position. */
 const PASTE_ARTIFACTS = [
   {
-    // Spaces that only look like one separate nothing.
+    // A no-break space looks like a space, but is not a separator in YAML.
     pattern: /^[ -]*\u00A0|:\u00A0/m,
     message: 'found a no-break space (U+00A0), probably copied from a web page: replace it with a normal space',
   },
@@ -52,7 +51,7 @@ const PASTE_ARTIFACTS = [
   { pattern: /^[ \t]*\/(?=\/)/m, message: '// does not start a comment in YAML: use #, or remove the line' },
 ] as const;
 
-/** The first foreign text in `text`, if the document cannot be read as a map; else undefined. */
+/** Returns the first copy-and-paste artifact in `text`, but only if the document cannot be parsed as a map. */
 export function findPasteArtifact(text: string, { errors, contents }: Document): SourceMessage | undefined {
   if (errors.length === 0 && isMap(contents)) return undefined;
   for (const { pattern, message } of PASTE_ARTIFACTS) {

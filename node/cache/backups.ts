@@ -1,24 +1,22 @@
 /**
- * The records that this node keeps in memory for caches of other nodes: for each key, the newest value that the owner has written and the shard does not have
- * yet. When the owner is gone, this node gives them to the shard.
+ * The records that this node holds in memory as backup replica for other caches: each key's newest value that its owner
+ * has not yet flushed to the shard. If the owner fails, this node sends the records to the shard.
  */
 
-/** A record as a backup keeps it. */
 export interface BackupRecord {
   readonly value: Buffer | null;
   readonly version: number;
-  /** When the value expires, monotonic ms; Infinity: never. */
+  /** Expiry time of the value in monotonic ms; Infinity if it never expires. */
   readonly until_ms: number;
 }
 
-/** Memory of a record besides its value, roughly. */
 const RECORD_OVERHEAD_BYTES = 200;
 
 export class BackupRecords {
   readonly #bytes_max: number;
-  /** By the session of the owner. */
+  /** The backup records by the session of the owning cache, then by key. */
   readonly #byOwner = new Map<number, Map<string, BackupRecord>>();
-  /** Owners whose records were given to the shards. Later records of theirs are refused: otherwise they would be acknowledged and lost. */
+  /** Owners whose records were handed to the shards. Their later records are rejected, since they would be lost. */
   readonly #sealedOwners = new Set<number>();
   #bytes = 0;
 
@@ -30,7 +28,7 @@ export class BackupRecords {
     return this.#bytes;
   }
 
-  /** Keeps a record unless a higher version of the key is there. False when the record is refused. */
+  /** Stores a record unless the same or a newer version of the key is stored. Returns false if it is rejected. */
   store(owner: number, key: string, record: BackupRecord): boolean {
     if (this.#sealedOwners.has(owner) || this.#bytes + sizeOf(record) > this.#bytes_max) return false;
     const records = this.#byOwner.get(owner) ?? new Map<string, BackupRecord>();
@@ -42,7 +40,7 @@ export class BackupRecords {
     return true;
   }
 
-  /** Sessions of the owners for which this cache keeps records. */
+  /** The sessions of the caches for which this node holds backup records. */
   get owners(): readonly number[] {
     return [...this.#byOwner.keys()];
   }
@@ -51,7 +49,7 @@ export class BackupRecords {
     return this.#byOwner.get(owner) ?? new Map();
   }
 
-  /** Forgets the record of a key, because the shard has all versions up to this one. */
+  /** Drops a key's record if it is no newer than `version`, which the shard has stored. */
   dropFlushed(owner: number, key: string, version: number): void {
     const records = this.#byOwner.get(owner);
     const existing = records?.get(key);
@@ -61,13 +59,13 @@ export class BackupRecords {
     if (records.size === 0) this.#byOwner.delete(owner);
   }
 
-  /** The owner's session has ended, as this node knows. Takes no more records of it, and returns those that are kept. */
+  /** Returns the records of an owner whose session has ended, and rejects all further records from that owner. */
   seal(owner: number): ReadonlyMap<string, BackupRecord> {
     this.#sealedOwners.add(owner);
     return this.recordsOf(owner);
   }
 
-  /** Forgets everything: the session under which the records were kept has ended, so the shards no longer rely on them. */
+  /** Drops all records. Called when this cache's session ends, because the shards then no longer rely on them. */
   clear(): void {
     this.#byOwner.clear();
     this.#sealedOwners.clear();

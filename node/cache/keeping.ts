@@ -1,4 +1,4 @@
-/** Chooses the node that keeps the writes of this node's cache until they are in the log, and keeps writes for others. */
+/** Chooses the backup replica that holds this cache's unflushed writes, and holds such writes for other caches. */
 import { CallbackTimer } from '../../protocol/alarms.js';
 import type { CacheController } from '../../protocol/client/cache/controller.js';
 import type { CacheHost } from '../../protocol/client/cache/host.js';
@@ -10,16 +10,15 @@ import { BackupRecords } from './backups.js';
 import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './stops.js';
 import { OrphanFlusher, type PeerLiveness } from './unheard.js';
 
-/** Memory that others may use on this node, bytes. */
+/** Maximum memory for the unflushed writes that this node holds for other caches. */
 const BACKUP_BYTES_MAX = 64 << 20;
-/** Interval between two searches for a better backup, ms. */
+/** Interval between searches for a better backup replica. */
 const SEARCH_INTERVAL_MS = 1000;
-/** Longest silence of a backup before another one is chosen, ms: writers are waiting for it. */
+/** The cache replaces a backup replica that does not respond within this time, because writers are waiting. */
 const BACKUP_TIMEOUT_MS = 250;
-/** How long other backups are preferred to one that was silent, even those in this node's zone, ms. */
+/** How long an unresponsive backup replica ranks below all other candidates, even those in this node's zone. */
 const AVOID_UNRESPONSIVE_MS = 10_000;
 
-/** The cache of this node, for requests of any type. */
 type BackupReplicationHost = ShutdownHost &
   Pick<CacheHost<unknown>, 'session' | 'hasLease' | 'watchAll' | 'recover' | 'save'> & {
     withController(
@@ -27,22 +26,20 @@ type BackupReplicationHost = ShutdownHost &
     ): void;
   };
 
-/** What a cache needs to know about the other nodes. */
 export interface CachePeers extends PeerLiveness, ShutdownPeers {
   readonly self: string;
-  /** Open sessions from this id on, as far as this node knows, by id. `node`: the node whose cache has the session, if it is one of a node's cache. */
+  /** The locally known open sessions from ID `from` on, ascending. `node` is set for the session of a node's cache. */
   sessions(from: number): Iterable<{ readonly id: number; readonly node: string | undefined }>;
   isSessionOpen(session: number): boolean;
-  /** Connected other members, in an order that is the same on all nodes. */
+  /** The connected peers, in an order that is the same on all nodes. */
   connected(): readonly string[];
-  /** The zone of a member, or ''. */
+  /** Returns the zone of a member, or '' if it has none. */
   zoneOf(node: string): string;
-  /** True when these nodes are a majority in every group, as far as this node knows. */
+  /** True if these nodes form a majority in every Raft group, according to this node's state. */
   isQuorum(nodes: ReadonlySet<string>): boolean;
   send(to: string, message: CachePeerMessage): void;
 }
 
-/** Messages between the caches of nodes. */
 export type CachePeerMessage = MessageOf<'record'> | MessageOf<'kept'> | MessageOf<'stopping'> | MessageOf<'needed'>;
 
 export function isCachePeerMessage(message: Message): message is CachePeerMessage {
@@ -58,19 +55,18 @@ export class BackupReplication {
   readonly #shutdown: ShutdownCoordinator;
   readonly #searchTimer = new CallbackTimer(() => this.chooseBackup());
   readonly #responseTimer = new CallbackTimer(() => this.#onBackupTimeout());
-  /** The session of each node's cache, by the name of the node; and the newest session that was looked at. */
+  /** The session ID of each node's cache, by node name. */
   readonly #cacheSessions = new Map<string, number>();
   #lastScannedSession = 0;
-  /** The session and the node of the present backup. */
   #backupSession = 0;
   #backupNode = '';
-  /** The node of a backup that did not answer in time: any other backup is better, and so is none. */
+  /** The backup replica's node that just timed out. The next choice excludes it, even if no other candidate exists. */
   #timedOutNode = '';
-  /** Until when each node that was silent is avoided, monotonic ms. */
+  /** For each node that timed out as backup replica, the monotonic time until which it is avoided. */
   readonly #avoidedUntil = new Map<string, number>();
-  /** Earlier backups with open sessions, and their nodes: they still keep records that were not in the log at that time. */
+  /** Former backup replicas with open sessions (session to node). They may still hold unflushed records. */
   readonly #formerBackups = new Map<number, string>();
-  /** The answers to shards that are being given: group and owner, for example `s0 17`. */
+  /** Recoveries in progress, each named by the shard and the owner's session, for example `s0 17`. */
   readonly #recovering = new Set<string>();
 
   constructor(host: BackupReplicationHost, peers: CachePeers) {
@@ -83,22 +79,21 @@ export class BackupReplication {
     });
   }
 
-  /** A member has joined or left. */
   onPeersChanged(): void {
     this.#orphanFlusher.checkOwners();
     this.#shutdown.onPeersChanged();
     if (this.#host.session.id > 0) this.chooseBackup();
   }
 
-  /** Sessions may have been opened: the cache of another node may have one now. */
+  /** Checks for newly opened sessions, because another node's cache may have become usable as backup replica. */
   checkSessions(): void {
     if (this.#scanSessions() && this.#host.session.id > 0) this.chooseBackup();
   }
 
   /**
-   * Chooses a backup: the next connected member whose cache has a session. The present backup stays while it is usable, because a change flushes everything
-   * that is not in the log yet. When the connected members are not enough for the log, there is no backup: then a write is acknowledged only when it is in the
-   * log. A member in another zone is preferred, also to the present backup, so that the loss of a zone loses no write.
+   * Chooses a backup replica: the next connected member whose cache has a session. The current one stays while usable,
+   * because a change flushes all writes. But a member in another zone always wins, so that losing a zone loses no
+   * write. If the connected members lack a quorum, none is chosen, and writes are acknowledged only from the Raft log.
    */
   chooseBackup(): void {
     const { alarms } = this.#host;
@@ -107,7 +102,7 @@ export class BackupReplication {
     const ended = [...this.#cacheSessions].filter(([, session]) => !this.#peers.isSessionOpen(session));
     for (const [id] of ended) this.#cacheSessions.delete(id);
     if (ended.length > 0) {
-      // A node's cache may have opened two sessions, and may be using the older one.
+      // Rescan all sessions, because a node's cache may have opened two and may be using the older one.
       this.#lastScannedSession = 0;
       this.#scanSessions();
     }
@@ -133,7 +128,7 @@ export class BackupReplication {
     this.#host.withController((controller, now_ms) => controller.setBackupReplica(backup, now_ms));
   }
 
-  /** The first of the most suitable `candidates`, or ''. */
+  /** Returns the first of the best-ranked candidates, or '' if there are none. */
   #pickBest(candidates: readonly string[]): string {
     const now = this.#host.alarms.now();
     for (const [id, until] of this.#avoidedUntil) if (until <= now) this.#avoidedUntil.delete(id);
@@ -143,7 +138,7 @@ export class BackupReplication {
     return candidates.toSorted((a, b) => rank(a) - rank(b))[0] ?? '';
   }
 
-  /** True when the nodes that this one hears are not enough for the log. */
+  /** True if this node and its responsive peers lack a majority in some Raft group. */
   get isCutOff(): boolean {
     return !this.#hasQuorumWith(this.#responsivePeers);
   }
@@ -156,12 +151,12 @@ export class BackupReplication {
     return this.#peers.isQuorum(new Set([this.#peers.self, ...peers]));
   }
 
-  /** The node that keeps the writes of this cache; '' for none. */
+  /** The node of this cache's backup replica; '' if there is none. */
   get backupNode(): string {
     return this.#backupNode;
   }
 
-  /** Sends a write of this cache to its backup. Lines may still name an earlier backup, which no longer counts. */
+  /** Sends a write to the backup replica. Does nothing if the cache line still names a former backup replica. */
   replicate(key: string, backup: number, record: LineRecord): void {
     if (backup !== this.#backupSession) return;
     const bytes = encodeBackupRecord(record, this.#host.alarms.now());
@@ -169,7 +164,7 @@ export class BackupReplication {
     if (this.#responseTimer.slot < 0) this.#host.alarms.set(this.#responseTimer, BACKUP_TIMEOUT_MS);
   }
 
-  /** The log has that version: backups can forget it. */
+  /** Notifies the current and former backup replicas that this version is in the Raft log, so they can drop it. */
   onFlushed(key: string, version: number): void {
     const notify = (backup: number, node: string) =>
       this.#send(node, { backup, flushed: version, key, record: NO_RECORD });
@@ -177,12 +172,11 @@ export class BackupReplication {
     for (const [backup, node] of this.#formerBackups) notify(backup, node);
   }
 
-  /** True when that node has said that it is about to stop. */
   isStopping(node: string): boolean {
     return this.#shutdown.isStopping(node);
   }
 
-  /** True when this node, which is about to stop, is no longer needed for anything that was acknowledged. Called again and again. */
+  /** True once no acknowledged cache write depends on this stopping node. The caller polls it. */
   canStop(): boolean {
     this.#orphanFlusher.checkOwners();
     return this.#shutdown.isReleasedBy(this.#responsivePeers) && !this.#orphanFlusher.isFlushing;
@@ -213,9 +207,9 @@ export class BackupReplication {
 
   #onRecord(from: string, message: MessageOf<'record'>): void {
     const { owner, backup, key } = message;
-    // A backup forgets what the log has, even if its own session has ended.
+    // A backup replica drops flushed records even if its own session has ended.
     this.records.dropFlushed(owner, key, message.flushed);
-    // A record for an earlier session was kept in memory that is lost; and nobody relies on a session that may have ended.
+    // Ignore a record for an earlier session, whose data is lost, and any record while this session may have expired.
     if (backup !== this.#host.session.id || !this.#host.hasLease()) return;
     if (message.record.length === 0) return;
     const record = decodeBackupRecord(message.record, this.#host.alarms.now());
@@ -224,11 +218,11 @@ export class BackupReplication {
     this.#peers.send(from, { kind: 'kept', owner, backup, key, version: record.version });
   }
 
-  /** The sessions of these owners have ended, and their lines in `group` wait for the records that this node has. */
+  /** Sends `group` the records of owners whose sessions have ended. The shard needs them to free their cache lines. */
   recoverOrphans(group: string, orphans: RecallNotice['orphans']): void {
     for (const owner of new Set(orphans.map(([session]) => session))) {
       const recoveryId = `${group} ${owner}`;
-      // One answer frees all lines of an owner in a group. The recall may come in many parts, and each would have all records sent again.
+      // One recovery frees all of an owner's cache lines in a shard, so don't resend for each part of a recall.
       if (this.#recovering.has(recoveryId)) continue;
       this.#recovering.add(recoveryId);
       const onWritten = (key: string, version: number) => this.records.dropFlushed(owner, key, version);
@@ -236,7 +230,7 @@ export class BackupReplication {
     }
   }
 
-  /** The session of this cache has ended, and with it everything that was kept under it. */
+  /** Discards all backup state, because it was tied to this cache's session, which has ended. */
   onSessionEnded(): void {
     this.records.clear();
     this.#recovering.clear();
@@ -247,7 +241,7 @@ export class BackupReplication {
     this.#host.withController((controller, now_ms) => controller.setBackupReplica(0, now_ms));
   }
 
-  /** Looks at the sessions that were opened since the last call; false when none belongs to a node's cache. */
+  /** Scans the sessions opened since the last call. Returns true if any of them belongs to a node's cache. */
   #scanSessions(): boolean {
     let hasNewCache = false;
     for (const { id, node } of this.#peers.sessions(this.#lastScannedSession + 1)) {

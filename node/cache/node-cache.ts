@@ -1,4 +1,4 @@
-/** The cache of this node, as its clients use it. */
+/** The node's cache: serves the cache reads and writes of clients. */
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
 import type { CacheLine, LineRecord } from '../../protocol/client/cache/line.js';
@@ -17,15 +17,14 @@ import { BackupReplication, type CachePeerMessage, type CachePeers } from './kee
 import { cacheState, parseCacheAdminRequest } from './orders.js';
 import { type CacheWriteOutcome, WriteDeduplicator } from './writers.js';
 
-/** How long this node tries to end a session of its former process, ms: after that, the session has expired anyway. */
+/** How long this node tries to close a session of its previous process. After that, the session has expired anyway. */
 const CLOSE_OLD_SESSION_MS = 3000;
-/** Longest time that a stopping node waits until everything that caches had in memory is in the log, ms. */
+/** Maximum time that a stopping node waits for unflushed cache writes to reach the Raft log. */
 const SHUTDOWN_FLUSH_MS_MAX = 3500;
-/** How often to check whether requests are waiting here in vain, ms. */
+/** Interval between checks of the cache's lease while requests are waiting. */
 const LEASE_CHECK_MS = 100;
-/** How often to check whether an order is done, ms. */
 const ADMIN_POLL_MS = 5;
-/** Answers up to this size are kept with their lines, ready to be sent. */
+/** Encoded responses up to this size are stored with their cache lines for reuse. */
 const CACHED_RESPONSE_BYTES_MAX = 1024;
 
 const NO_BYTES = Buffer.alloc(0);
@@ -33,7 +32,7 @@ const NOT_HELD = encode(null);
 
 type CacheRead = MessageOf<'cache_read'>;
 
-/** A request that could not be answered at once. */
+/** A cache read or write that could not be served immediately. */
 class PendingCacheRequest implements HeapTimer {
   at_ms = 0;
   slot = UNSET_SLOT;
@@ -41,10 +40,10 @@ class PendingCacheRequest implements HeapTimer {
   readonly client: Client;
   readonly correlation: number;
   readonly key: string;
-  /** The writer and the number of the write; 0 for a read. */
+  /** The session of the writing client, and the write's sequence number. Both are 0 for a read. */
   readonly writer: number;
   readonly sequence: number;
-  /** The flags of a read; 0 for a write. */
+  /** The `READ_FLAGS` of a read; 0 for a write. */
   readonly flags: number;
   readonly fire: () => void;
 
@@ -63,23 +62,20 @@ class PendingCacheRequest implements HeapTimer {
   }
 }
 
-/** What a cache needs from its node. */
 export interface NodeCacheHost {
-  /** Addresses at which the cluster is reached. */
+  /** The addresses through which the cache connects to the cluster. */
   nodes(): readonly string[];
   readonly peers: CachePeers;
-  /** Called when something that the state of this node shows has changed. */
   onStatusChanged(): void;
-  /** True when the disks of this node and of all others are nearly full. */
+  /** True if the disks of this node and of all its peers are nearly full. */
   isLowOnSpace(): boolean;
 }
 
-/** The capacity, eviction policy and flush delay of a node's cache. */
 export interface CacheSettings {
   readonly lines_max: number;
   readonly bytes_max: number;
   readonly policy: 'lru' | 'sieve';
-  /** How long the shard may lack what two nodes have in memory, ms. */
+  /** How long a write may stay in the memory of two nodes before it is flushed to its shard. */
   readonly flush_ms: number;
 }
 
@@ -97,14 +93,11 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
   readonly #onStatusChanged: () => void;
   readonly #isLowOnSpace: () => boolean;
   readonly #deduplicator = new WriteDeduplicator<PendingCacheRequest>();
-  /** Reads that have arrived in this turn, each with its client. */
   #queuedReads: { readonly client: Client; readonly message: CacheRead }[] = [];
-  /** Requests whose clients wait. */
   readonly #pending = new Set<PendingCacheRequest>();
-  /** Those of them that are traced. */
   readonly #tracedPending = new Set<PendingCacheRequest>();
   readonly #leaseTimer = new CallbackTimer(() => this.#checkLease());
-  /** Index of the last entry of `c` whose sessions were looked at. */
+  /** Index of the last entry of the coordination group that was checked for new sessions. */
   #checkedIndex = 0;
 
   constructor(
@@ -121,8 +114,8 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
   }
 
   /**
-   * `applied`: the last entry of `c` that this node has applied, while `c` has a leader. Caches open their sessions before anybody uses them: other caches need
-   * them as backups, and they need one themselves for their first write.
+   * Called with the coordination group's applied index while it has a leader. A cache opens its session before first
+   * use, because other caches need it as a backup replica, and its own first write needs a backup replica too.
    */
   onApplied(applied: number): void {
     if (applied === this.#checkedIndex) return;
@@ -131,12 +124,12 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     this.#replication.checkSessions();
   }
 
-  /** Runs for every hit. The read is answered at the end of this turn, together with all others of the turn. */
+  /** Hot path. Queues the read, to be served with all other reads at the end of the loop iteration. */
   read(client: Client, message: CacheRead): void {
     this.#queuedReads.push({ client, message });
   }
 
-  /** Called at the end of a turn: answers all its reads with one look at the clock. True when there were any. */
+  /** Serves all reads of this loop iteration with one clock reading. Returns true if there were any. */
   serveReads(now_ms: number): boolean {
     if (this.#queuedReads.length === 0) return false;
     const reads = this.#queuedReads;
@@ -195,7 +188,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     else this.#removePending(previous);
   }
 
-  /** Carries out an admin word. Answers when that is done, or after `deadline_ms`. @throws FieldError */
+  /** Runs a cache admin request, and responds on completion or after `deadline_ms`. @throws FieldError */
   runAdminRequest(
     command: string,
     argument: Readonly<Record<string, unknown>>,
@@ -214,28 +207,25 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     pollTimer.fire();
   }
 
-  /** The node that keeps what is written here until it is in the log; '' for none. */
+  /** The node that holds this cache's writes until they are in the Raft log; '' if there is none. */
   get backupNode(): string {
     return this.#replication.backupNode;
   }
 
-  /** True when that node is about to stop. */
   isStopping(node: string): boolean {
     return this.#replication.isStopping(node);
   }
 
-  /** What the state of the node tells about its cache. */
   get state(): CacheState {
     return cacheState(this.host.controller, this.host.alarms.now());
   }
 
-  /** Number of reads and writes that were answered. */
   get servedCount(): number {
     const { hits, misses, writes } = this.host.controller.history.counts;
     return hits + misses + writes;
   }
 
-  /** Gives all lines back and ends the session, once no other node needs this one for what it has acknowledged. */
+  /** Relinquishes all cache lines and ends the session, once no acknowledged write depends on this node. */
   close(done: () => void): void {
     const replication = this.#replication;
     this.host.close(done, {
@@ -245,7 +235,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     });
   }
 
-  /** Ends at once. */
+  /** Stops the cache immediately, without flushing. */
   halt(): void {
     this.host.halt();
   }
@@ -265,7 +255,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
   }
 
   onError(request: PendingCacheRequest, error: ConcordError): void {
-    // Another node's cache may serve a request that this one had not begun when its node was stopped.
+    // If this cache closed before it began the request, the client can retry on another node.
     const clientError = error.code === 'CLOSED' ? new ConcordError('STOPPING') : error;
     this.#complete(request, { kind: 'failure', correlation: request.correlation, ...toFailureFields(clientError) });
   }
@@ -274,7 +264,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     this.#onStatusChanged();
   }
 
-  /** This process has the data folder, so the former process of this name is gone: end its session, so that its lines need not wait for the TTL. */
+  /** Closes the previous process's session to free its cache lines early. The directory lock proves it has exited. */
   onSessionOpened(session: number): void {
     for (const { id, node } of [...this.#peers.sessions(0)])
       if (node === this.#peers.self && id < session) this.host.closeSession(id, CLOSE_OLD_SESSION_MS, () => {});
@@ -303,12 +293,10 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     this.#replication.recoverOrphans(group, orphans);
   }
 
-  /** A message from another node's cache. */
   onPeerMessage(peer: string, message: CachePeerMessage): void {
     this.#replication.receive(peer, message);
   }
 
-  /** A member has joined or left. */
   onPeersChanged(): void {
     this.#replication.onPeersChanged();
   }
@@ -326,14 +314,14 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     return request;
   }
 
-  /** While this cache may have lost its session, another one may serve the requests that it has not begun. */
+  /** If this cache's session may have expired, fails the unstarted requests so that clients retry on another node. */
   #checkLease(): void {
     if (!this.host.hasLease())
       for (const request of this.host.controller.abandonRequests()) this.onError(request, lostContactError());
     if (this.#pending.size > 0) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_MS);
   }
 
-  /** Remembers the outcome of a write before it is told to the client, which may be connected anew by now. */
+  /** Records a write's outcome before responding, because the client may have resent it on a new connection. */
   #complete(request: PendingCacheRequest, outcome: CacheWriteOutcome): void {
     this.#onStatusChanged();
     const recipient =
@@ -345,7 +333,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     if (this.#removePending(request)) request.client.respond({ ...outcome, correlation: request.correlation });
   }
 
-  /** The client of the request no longer waits; false when it did not wait before. */
+  /** Stops tracking a pending request. Returns false if the request was not pending. */
   #removePending(request: PendingCacheRequest): boolean {
     this.host.alarms.clear(request);
     const traced = this.#tracedPending.delete(request) ? request.client.traceOf(request.correlation) : undefined;
@@ -362,7 +350,6 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     this.#failWithoutRecording(request, error);
   }
 
-  /** Unlike `failed`, does not record the error as the outcome of a write. */
   #failWithoutRecording(request: PendingCacheRequest, error: ConcordError): void {
     this.#respond(request, { kind: 'failure', correlation: request.correlation, ...toFailureFields(error) });
   }
@@ -384,7 +371,7 @@ function encodeFlaggedHit({ safe, state }: CacheLine, flags: number): Buffer {
   return encode([valueFor(flags, safe.value), safe.version, state, 'hit']);
 }
 
-/** The answer to a hit. A small answer is encoded only once for each value and state. */
+/** Encodes the response to a cache hit. A small response is encoded only once per value and cache line state. */
 function encodeHit(line: CacheLine): Buffer {
   const { safe, state } = line;
   if (line.responseRecord === safe && line.responseState === state && line.response !== undefined) return line.response;

@@ -1,4 +1,4 @@
-/** Admin words about the cache of this node: `cache`, `lines`, `evict`. */
+/** The admin requests for this node's cache: `cache`, `lines` and `evict`. */
 import type { EvictionPolicyName } from '../../protocol/client/cache/actions.js';
 import type { CacheController } from '../../protocol/client/cache/controller.js';
 import { FieldError, oneOf, text, u53 } from '../../protocol/fields.js';
@@ -6,28 +6,26 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { CacheLine, CacheState } from '../../protocol/node-state.js';
 import type { LineState } from '../../protocol/services/cache.js';
 
-/** Most rows in one answer to `lines`. */
 const LISTED_LINES_MAX = 1000;
 
 const keyField = text(LIMITS.name_length_max);
 const state = oneOf('M', 'E', 'S', 'I');
 const policy = oneOf('lru', 'sieve');
 
-/** The answer to `cache`. */
 export interface CacheStatsResponse extends Omit<CacheState, 'changes'> {
   readonly invalidations: number;
   readonly writebacks: number;
   readonly evictions: number;
-  /** Lines that the cache has, and those of them with a value that their shard does not have yet. */
+  /** The number of cache lines held. `dirty` counts those that are not yet flushed to their shard. */
   readonly lines: number;
   readonly dirty: number;
   readonly policy: EvictionPolicyName;
   readonly capacity: number;
-  /** The node that keeps in memory what is written here until it is in the log; '' for none: then each write waits for the log. */
+  /** The node of the backup replica; '' if there is none, in which case each write waits for the Raft log. */
   readonly backup: string;
 }
 
-/** An admin word, read. `run` carries it out; `isDone` tells when everything that it began has ended. */
+/** A parsed cache admin request. `run` starts it, and `isDone` returns true once its effects are complete. */
 export interface CacheAdminRequest<R> {
   readonly run: (controller: CacheController<R>, now_ms: number) => void;
   readonly isDone: (controller: CacheController<R>) => boolean;
@@ -84,7 +82,7 @@ function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Cac
     isDone: () => true,
     response(controller) {
       const rows: CacheLineRow[] = [];
-      // Return the first keys by name: whoever asks several nodes for a limited number of rows has to get the same keys from all.
+      // Return the first keys by name, so that a client that queries several nodes gets the same keys from each.
       let cutoffKey: string | undefined;
       for (const row of controller.list(key)) {
         const [name, lineState] = row;
@@ -106,7 +104,6 @@ function compareByKey([a]: CacheLineRow, [b]: CacheLineRow): number {
   return a < b ? -1 : 1;
 }
 
-/** What the state of the node tells about its cache. */
 export function cacheState<R>({ history }: CacheController<R>, now_ms: number): CacheState {
   const { counts, linesByState, invalidatedKeys } = history;
   const changes: CacheLine[] = history.recentChanges.map(({ at_ms, ...change }) => ({

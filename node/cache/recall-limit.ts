@@ -1,9 +1,9 @@
 /**
- * Limits how long a holder that is not a node's cache can keep a recalled line. Runs on the leader of each shard.
+ * Limits how long a client (not a node's cache) can keep a recalled cache line. Runs on each shard's leader.
  *
- * A near cache serves hits until its session can have expired, so taking its line earlier would allow stale reads. The
- * leader of `c` therefore stops renewing the session (renewal-gate.ts), and the lines are freed when it expires. A
- * session with a longer TTL than a cache's has no such protection: `line.reclaim` takes its lines, and it stays open.
+ * A near cache serves hits until its session may have expired, so reclaiming earlier would allow stale reads. Instead,
+ * the coordination leader stops renewing the session (`RenewalGate`), and expiry frees the cache lines. If a session's
+ * TTL is longer than a cache's, `line.reclaim` takes its cache lines, and the session stays open.
  */
 import { OVERDUE_SESSIONS_MAX } from '../../protocol/messages.js';
 import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/services/cache.js';
@@ -11,10 +11,9 @@ import type { Replica } from '../replicas/replica.js';
 import { CoherenceService } from '../services/cache/lines.js';
 import type { SessionsProvider } from '../services/sessions.js';
 
-/** Age of a recall from which its holder is overdue, ms. With the TTL and the commits that follow, the total is below 3 s. */
+/** A holder is overdue this long after a recall. With the session TTL and later commits, the total is below 3 s. */
 const RECALL_GRACE_MS = 200;
 const RECLAIM_AFTER_MS = RECALL_GRACE_MS + CACHE_SESSION_TTL_MS;
-/** Interval between checks, and between reports of overdue sessions, ms. */
 const CHECK_INTERVAL_MS = 50;
 
 const { lines_per_command_max } = CACHE_SERVICE.limits;
@@ -25,7 +24,7 @@ interface RecallLimitGroups extends SessionsProvider {
 }
 
 export interface RecallLimitHost {
-  /** Sends the overdue sessions of all shards that this node leads to the leader of `c`. */
+  /** Sends the overdue sessions of all shards that this node leads to the leader of the coordination group. */
   reportOverdue(sessions: number[]): void;
   reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void;
 }
@@ -45,8 +44,8 @@ export class RecallLimit {
   }
 
   /**
-   * Returns the monotonic time of the next check, ms. While no recall is watched it returns Infinity, so that an idle
-   * node does not wake: heartbeats and keepalives cause enough turns to notice a new recall.
+   * Returns the monotonic time of the next check, or Infinity while no recall is tracked, so that an idle node does not
+   * wake. Heartbeats and keepalives cause enough loop iterations to notice a new recall.
    */
   poll(now: number): number {
     if (now >= this.#nextCheckAt) {
@@ -78,7 +77,7 @@ export class RecallLimit {
         if (age_ms >= RECALL_GRACE_MS) overdue.add(session);
       } else if (age_ms >= RECLAIM_AFTER_MS) this.#reclaim(shard, session, false);
     }
-    // Only the cache of a node receives an owner's writes, so no other backup has anything to recover.
+    // Only a node's cache receives an owner's writes, so a client named as backup replica has nothing to recover.
     for (const backup of lines.watchedSessions()) {
       if (this.#ttlOfClient(backup) === undefined) continue;
       this.#hasOpenRecalls = true;
@@ -86,7 +85,7 @@ export class RecallLimit {
     }
   }
 
-  /** Returns undefined for a session that is not open, and for a node's cache, which can hold acknowledged writes. */
+  /** Returns a client session's TTL; undefined if it has ended or is a node's cache, which can hold acked writes. */
   #ttlOfClient(session: number): number | undefined {
     const { sessions } = this.#groups;
     const isNodeCache = sessions.nodeOf(session) !== undefined && sessions.userOf(session) === '';

@@ -1,22 +1,20 @@
 /**
- * Delays the keepalives of sessions that are late in returning a recalled line (recall-limit.ts). Runs on the leader of
- * `c`. A cache that returns the line in time keeps its session and all other lines; otherwise the session expires.
- * Delaying a keepalive is always safe, so none of this state is replicated.
+ * Delays the keepalives of sessions that are late in relinquishing a recalled cache line. Runs on the coordination
+ * leader. A cache that complies in time keeps its session and its other cache lines; otherwise the session expires.
+ * Delaying a keepalive is always safe, so this state is not replicated.
  */
 
-/** A report that is not repeated counts for this long, ms. Its sender may have failed. */
+/** A report of overdue sessions expires after this time unless it is repeated, because its sender may have failed. */
 const REPORT_TTL_MS = 1000;
 
 interface OverdueReport {
   readonly sessions: ReadonlySet<number>;
-  /** Monotonic ms. */
   readonly expiresAt: number;
 }
 
 export class RenewalGate {
-  /** By the node that sent the report. */
   readonly #reportsByNode = new Map<string, OverdueReport>();
-  /** By session. The request limit of each connection bounds their number. */
+  /** The delayed keepalives by session. The request limit of each connection bounds their number. */
   readonly #delayed = new Map<number, (() => void)[]>();
 
   /** Replaces the overdue sessions of the shards that `node` leads. */
@@ -26,7 +24,7 @@ export class RenewalGate {
     this.#releaseDelayed();
   }
 
-  /** Calls `renew` as soon as the session is not overdue. */
+  /** Calls `renew` immediately, or delays the call until the session is no longer overdue. */
   admit(session: number, renew: () => void): void {
     const delayed = this.#delayed.get(session);
     if (delayed !== undefined) delayed.push(renew);
@@ -34,7 +32,7 @@ export class RenewalGate {
     else renew();
   }
 
-  /** Drops expired reports. Returns the monotonic time at which the next report expires, ms. */
+  /** Drops expired reports. Returns the monotonic time at which the next report expires. */
   expireReports(now: number): number {
     let next = Number.POSITIVE_INFINITY;
     if (this.#reportsByNode.size === 0) return next;

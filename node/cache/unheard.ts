@@ -1,22 +1,19 @@
 /**
- * Caches that this node no longer hears, and whose records it keeps. They may be dead, and this node may be the next: so it writes their records to the log at
- * once. Their lines stay closed until their sessions have ended, because they may also be alive.
+ * Flushes the backup records of an unresponsive cache to the Raft log immediately, because a second failure would lose
+ * them. The owner may still be alive, so its cache lines are granted to no other cache until its session ends.
  */
 import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { BackupRecords } from './backups.js';
 
-/** A member counts as silent when no message has come from it for this time, ms: leaders send something four times a second. */
+/** A member is unresponsive after this time without a message. Leaders send a message four times per second. */
 const UNRESPONSIVE_MS = 500;
-/** How often to check while any records are kept, ms. */
 const CHECK_INTERVAL_MS = 250;
 
-/** The other nodes, and whether they are heard. */
 export interface PeerLiveness {
-  /** The node whose cache has that session; undefined when the session has ended, or belongs to no node's cache. */
+  /** Returns the node whose cache has the session; undefined if the session has ended or is not a node cache's. */
   nodeOf(session: number): string | undefined;
   isUp(node: string): boolean;
-  /** Number of messages that have come from that node. */
   messagesReceivedFrom(node: string): number;
 }
 
@@ -24,9 +21,9 @@ export class OrphanFlusher {
   readonly #host: Pick<CacheHost<unknown>, 'alarms' | 'save'>;
   readonly #peers: PeerLiveness;
   readonly #records: BackupRecords;
-  /** By node: the number of messages when it was last seen to have risen, and the time of that. */
+  /** For each node, the count of received messages and the time at which that count was last seen to change. */
   readonly #lastActivity = new Map<string, { readonly messages: number; readonly at_ms: number }>();
-  /** Sessions of silent caches whose records have been written, or are being written. */
+  /** The sessions of unresponsive caches whose records have been flushed or are being flushed. */
   readonly #handledOwners = new Set<number>();
   readonly #flushingOwners = new Set<number>();
   readonly #checkTimer = new CallbackTimer(() => this.checkOwners());
@@ -37,17 +34,16 @@ export class OrphanFlusher {
     this.#records = records;
   }
 
-  /** True while records are being written to the log. */
   get isFlushing(): boolean {
     return this.#flushingOwners.size > 0;
   }
 
-  /** Called when a record is kept: begins to check. */
+  /** Starts the periodic liveness check. Called whenever a backup record is stored. */
   startChecking(): void {
     if (this.#checkTimer.slot === UNSET_SLOT) this.#host.alarms.set(this.#checkTimer, CHECK_INTERVAL_MS);
   }
 
-  /** Called when members may have come or gone, and regularly. */
+  /** Flushes the records of unresponsive owners. Called periodically, and when peers connect or disconnect. */
   checkOwners(): void {
     const { owners } = this.#records;
     for (const owner of this.#handledOwners) if (!owners.includes(owner)) this.#handledOwners.delete(owner);

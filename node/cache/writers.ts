@@ -1,18 +1,16 @@
-/** Remembers the writes that clients have sent to this node, so that a write which is sent again over another connection is done only once. */
+/** Deduplicates the cache writes sent to this node, so that a write resent on another connection runs only once. */
 import { deleteOldest } from '../../protocol/maps.js';
 import type { MessageOf } from '../../protocol/messages.js';
 
-/** The outcome of a write. */
 export type CacheWriteOutcome = MessageOf<'reply'> | MessageOf<'failure'>;
 
-/** Limits for what is remembered. */
 export interface DeduplicatorLimits {
-  /** Most clients, and most unconfirmed writes of each. Further ones have to wait. */
+  /** Maximum number of clients, and of unconfirmed writes per client. Further writes must be retried later. */
   readonly writers_max: number;
   readonly writes_max: number;
-  /** Most bytes of all outcomes. Of an outcome that does not fit, only the fact that the write was done is remembered. */
+  /** Maximum total size of stored outcomes. If an outcome does not fit, only the write's completion is recorded. */
   readonly bytes_max: number;
-  /** Most silent clients: their outcomes are forgotten, and only their last number is remembered. */
+  /** Maximum number of idle clients, for which only the last sequence number is stored. */
   readonly idle_max: number;
 }
 
@@ -22,38 +20,29 @@ const DEFAULT_LIMITS: DeduplicatorLimits = {
   bytes_max: 64 << 20,
   idle_max: 65_536,
 };
-/**
- * When a client has been silent for this long, the outcomes of its writes are forgotten, ms. The client stops sending a write again before that
- * (protocol/client/session/ask.ts).
- */
+/** A client's write outcomes are dropped after this much idle time. Clients stop resending a write before then. */
 const IDLE_TIMEOUT_MS = 60_000;
 
 interface WriterState<R> {
-  /** By number of the write: the request that waits for it, or its outcome; null when the outcome is forgotten. */
+  /** By sequence number: the write's pending request, its outcome, or null if the outcome was dropped. */
   readonly writes: Map<number, R | CacheWriteOutcome | null>;
-  /** The client waits for no write up to this number. Late copies of such writes are not done. */
+  /** The client awaits no write up to this sequence number. Late duplicates of those writes are not executed. */
   confirmed: number;
-  /** The greatest number that has arrived. */
   highestSequence: number;
   lastActiveAt_ms: number;
 }
 
-/** A write that a client sends. */
 export interface SequencedWrite {
-  /** Identifies the client. */
   readonly session: number;
   readonly number: number;
   readonly confirmed: number;
 }
 
-/** The clients that have written here lately. The one that has been silent longest comes first. */
+/** Tracks the clients that recently wrote to this node's cache, least recently active first. */
 export class WriteDeduplicator<R extends object> {
   readonly #limits: DeduplicatorLimits;
   readonly #writers = new Map<number, WriterState<R>>();
-  /**
-   * For each client that has been silent for long, the greatest number that has arrived. Copies of its writes may still arrive from a process or a network that
-   * was stuck for longer than that: they are not done again.
-   */
+  /** The highest sequence number of each idle client, to reject duplicates from a long-stalled process or network. */
   readonly #idleWriters = new Map<number, number>();
   #bytes = 0;
 
@@ -62,8 +51,8 @@ export class WriteDeduplicator<R extends object> {
   }
 
   /**
-   * Begins a write for `request`. Returns undefined when it is new and may be done now. Otherwise returns its outcome, or the earlier request that waited for
-   * it and is now replaced by this one; null when the outcome is forgotten; `full` when there is no room to remember the write.
+   * Registers a write. Returns undefined if it is new and can run, or `full` if there is no capacity to track it. For a
+   * duplicate, returns the outcome (null if dropped), or the earlier pending request, which `request` replaces.
    */
   begin(
     { session, number, confirmed }: SequencedWrite,
@@ -90,13 +79,13 @@ export class WriteDeduplicator<R extends object> {
     return entry;
   }
 
-  /** Records the outcome of a write. Returns the request that waits for it. */
+  /** Records the outcome of a write, and returns the request that is waiting for it. */
   complete(session: number, number: number, outcome: CacheWriteOutcome): R | undefined {
     const writes = this.#writers.get(session)?.writes;
     const waiting = writes?.get(number);
     if (writes === undefined || waiting == null || isOutcome(waiting)) return undefined;
     const bytes = bytesOf(outcome);
-    // A write that was definitely not done may be sent again.
+    // After a definite error the write had no effect, so the client can retry it.
     if (outcome.kind === 'failure' && outcome.definite) writes.delete(number);
     else if (this.#bytes + bytes > this.#limits.bytes_max) writes.set(number, null);
     else {

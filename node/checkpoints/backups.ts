@@ -1,6 +1,6 @@
 /**
- * Reads the state of groups for a backup. Each group is as it was at one instant, when its reading began, with everything that was acknowledged before. Whoever
- * makes the backup asks for one part after the other.
+ * Exports the state of Raft groups for a backup, in parts that the client requests one by one. Each group's export is a
+ * consistent view as of its start, and includes every write acknowledged before then.
  */
 import type { FileRoot } from '../../protocol/backup-chunks.js';
 import { decode } from '../../protocol/codec.js';
@@ -15,16 +15,16 @@ import { encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { RowReader, StateStore } from '../world/state-store.js';
 import type { Checkpoints } from './checkpoints.js';
 
-/** Groups that are read at a time: an open reader keeps everything that is overwritten. */
+/** Maximum number of concurrent exports, because an open reader retains every row that is overwritten. */
 const EXPORTS_MAX = 4;
-/** A reading that nobody goes on with for this long is given up, ms. */
+/** An export is aborted if its client requests no part for this long. */
 const IDLE_TIMEOUT_MS = 60_000;
-/** Bytes of rows in which one part looks for files. */
+/** Bytes of rows that are scanned at a time for file versions. */
 const FILE_SCAN_BYTES = 64 << 10;
 
 const FILES_PREFIX = keyPrefixOf('files');
 
-/** The next part of a group: rows, or behind the last of them the files that they name. Of the last part both are empty. */
+/** One part of a Raft group's export: rows or, after all rows, the files they reference. The last part is empty. */
 export interface BackupPart {
   readonly rows: Buffer;
   readonly files: readonly (readonly [root: Buffer, size: number])[];
@@ -32,16 +32,15 @@ export interface BackupPart {
 
 export interface BackupExporterHost {
   now(): number;
-  /** Called when rows of this node's own state store are damaged. */
+  /** Called if rows in this node's state store are corrupt. */
   fatal(error: Error): void;
 }
 
 interface GroupExport {
   readonly chunks: SnapshotChunker;
-  /** The rows of files, and those behind them. */
+  /** Reads from the first row of the files table to the end of the group's rows. */
   readonly fileReader: RowReader;
   lastRequestAt: number;
-  /** The number of parts that were returned. */
   partsSent: number;
 }
 
@@ -58,7 +57,7 @@ export class BackupExporter {
     this.#host = host;
   }
 
-  /** Begins to read a group as of `index` or a later entry. `done` gets the number of the reading, and the head of the group. */
+  /** Starts exporting a group as of `index` or later. `done` receives the export's ID and the checkpoint metadata. */
   begin(group: GroupId, index: number, done: (error: ConcordError | null, id: number, metadata: Buffer) => void): void {
     this.#checkpoints.request(group, index, (metadata) => {
       if (this.#exports.size >= EXPORTS_MAX) {
@@ -80,14 +79,14 @@ export class BackupExporter {
   }
 
   /**
-   * `part`: the number of parts that the client has received; null for a client of 0.2.0.
-   * @throws ConcordError INVALID when there is no such reading any more, STOPPING when the rows are damaged
+   * `part` is the number of parts that the client has received; null for a client of release 0.2.0.
+   * @throws ConcordError INVALID if the export no longer exists, STOPPING if the rows are corrupt
    */
   next(id: number, part: number | null = null): BackupPart {
     const groupExport = this.#exports.get(id);
     if (groupExport === undefined)
       throw new ConcordError('INVALID', 'this node has aborted the backup: run `backup` again');
-    // A resent request, or a request of another client, would otherwise leave a gap in a backup with a valid checksum.
+    // A resent request, or one from another client, would otherwise leave a gap in a backup with a valid checksum.
     if (part !== null && part !== groupExport.partsSent)
       throw new ConcordError('INVALID', 'a part of the backup was lost in transit: run `backup` again');
     groupExport.partsSent++;
@@ -112,7 +111,7 @@ export class BackupExporter {
     return { rows: NO_BYTES, files };
   }
 
-  /** Gives up what nobody goes on with. Returns when to call it again, monotonic ms. */
+  /** Aborts idle exports. Returns the monotonic time of the next expiry. */
   expireIdle(): number {
     let next = Number.POSITIVE_INFINITY;
     for (const [id, groupExport] of this.#exports) {
@@ -136,7 +135,7 @@ export class BackupExporter {
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** The versions of all files in the rows of `c`. */
+/** Yields the root hash and size of every file version in the coordination group's rows. */
 export function* listFileRoots(store: StateStore, space: number): IterableIterator<FileRoot> {
   const reader = store.read(space, FILES_PREFIX);
   try {
@@ -146,7 +145,7 @@ export function* listFileRoots(store: StateStore, space: number): IterableIterat
   }
 }
 
-/** The versions of the next files; none when there are no more. */
+/** Returns the root hash and size of the next file versions; empty when there are no more. */
 function readFileRoots(reader: RowReader): (readonly [Buffer, number])[] {
   const roots: (readonly [Buffer, number])[] = [];
   while (roots.length === 0) {

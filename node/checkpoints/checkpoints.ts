@@ -1,6 +1,6 @@
 /**
- * Checkpoints: the state of each group is written to the state store, one group at a time. So a start need not replay the whole log, and old log can be
- * removed: only entries that a flushed checkpoint covers, and not all of those, because members that were away for a short while may still need them.
+ * Writes the state of each Raft group to the state store, one group at a time, so that startup need not replay the
+ * whole log. Only entries that a flushed checkpoint covers are compacted, and some are kept for briefly absent members.
  */
 
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
@@ -12,116 +12,107 @@ import type { SegmentPin } from '../storage/inventory.js';
 import type { WriteAheadLog } from '../storage/log.js';
 import type { StateStore, StoreTransaction } from '../world/state-store.js';
 
-/** Limits for the memory and the disk space of a node. */
 export interface StorageBudgets {
-  /** Most bytes in memory of messages, and of rows that are not in the state store yet. */
+  /** Maximum memory in bytes for messages, and for rows that are not yet in the state store. */
   readonly memory_budget: number;
-  /** Bytes of log on disk. */
+  /** Size limit of the write-ahead log on disk, in bytes. */
   readonly log_budget: number;
 }
 
-/** Bytes of rows that are encoded in one turn: about a millisecond's work. */
+/** Bytes of rows encoded per loop iteration: about 1 ms of work. */
 const SLICE_BYTES = 128 << 10;
-/** A checkpoint of a group is due when a start would have to replay more of its log than this many bytes, or than this share of the log budget. */
+/** A checkpoint is due if a restart would replay more than this, or more than `REPLAY_FRACTION` of the log budget. */
 const REPLAY_BYTES_MAX = 64 << 20;
 const REPLAY_FRACTION = 1 / 8;
-/** A checkpoint is also due when rows that are not in the state store take this share of the memory budget. */
+/** A checkpoint is due if rows that are not yet in the state store exceed this fraction of the memory budget. */
 const DIRTY_FRACTION = 1 / 16;
 /**
- * So that a cluster that does little starts at once, one is due sooner when a start would have to replay this many bytes: once the group has applied nothing for
- * QUIET_MS, and at the latest BUSY_MS after the last one began.
+ * So that a lightly loaded cluster restarts quickly, a checkpoint is also due above this replay size: once the group
+ * has applied nothing for `IDLE_CHECKPOINT_MS`, or `BUSY_CHECKPOINT_MS` after its last checkpoint began.
  */
 const REPLAY_BYTES_MIN = 64 << 10;
 const IDLE_CHECKPOINT_MS = 5000;
 const BUSY_CHECKPOINT_MS = 10_000;
-/** When all log takes this share of its budget, a checkpoint is due of the group that keeps the oldest segment. */
+/** Above this fraction of the log budget, a checkpoint is due for the group that pins the oldest segment. */
 const RETAINED_LOG_FRACTION = 1 / 2;
 /**
- * Entries that are not applied keep old log too, and no checkpoint helps: they are written again at the end of the log. They may take this share of the log
- * that is kept, or it would fill up again; in a group that this node has left, REWRITE_LEFT_SHARE, because no more entries arrive there.
+ * Unapplied entries also pin old segments, and no checkpoint covers them, so they are rewritten at the end of the log.
+ * They may use only this fraction of the retained log, or it would fill up again. The limit is higher in a group that
+ * this node has left, because no new entries arrive there.
  */
 const REWRITE_FRACTION = 1 / 4;
 const REWRITE_FRACTION_AFTER_LEAVING = 1 / 2;
-/** The log may grow to this many times its budget for members that need old entries because they are being sent a snapshot or entries. */
+/** The log may grow to this multiple of its budget while members that are catching up need its old entries. */
 const CATCH_UP_BUDGET_FACTOR = 2;
-/** Most runs in the logs of all groups. The place of each run on disk is kept in memory, and single commands make small runs, so a short log may have many. */
+/** Limit on entry batches in all Raft logs. Each batch's location is in memory, and even a short log can have many. */
 export const ENTRY_BATCHES_MAX = 200_000;
 
-/** A member that understands entries of this version also understands rows with the number of other rows. */
+/** The first entry version whose members also understand rows that store a count of other rows. */
 const ROW_COUNTS_VERSION = 3;
 
-/** What checkpoints need from their node. */
 export interface CheckpointsHost {
   now(): number;
   replicas(): Iterable<Replica>;
   replica(group: GroupId): Replica | undefined;
-  /** The entry behind which other members need the log of a group. */
+  /** Returns the index after which other members still need the entries of the group's log. */
   neededAfter(group: GroupId): number;
-  /** Called when a checkpoint was flushed, or log was removed. */
+  /** Called after a checkpoint was requested or has ended, or the log was compacted. */
   onProgress(): void;
-  /** Called when the state store can no longer be written. */
+  /** Called if the state store can no longer be written. */
   fatal(error: Error): void;
 }
 
 interface RunningCheckpoint {
   readonly replica: Replica;
   readonly metadata: CheckpointMetadata;
-  /** The term of the replica when the checkpoint began. */
+  /** The replica's term when the checkpoint began. */
   readonly term: number;
-  /** When the checkpoint began, monotonic ms. */
   readonly startedAt: number;
   readonly view: CheckpointView;
   readonly transaction: StoreTransaction;
-  /** Bytes of the rows that were added to the transaction. */
+  /** Total size of the rows added to the transaction so far. */
   bytes: number;
-  /** True once all rows were added. */
   hasAllRows: boolean;
-  /** True while the transaction is being committed. */
   isCommitting: boolean;
   readonly onFlushed: CheckpointCallback | undefined;
 }
 
-/** Within the call, the state store has exactly the rows of that checkpoint. null: the checkpoint failed. */
+/** During the call, the state store holds exactly this checkpoint's rows. Receives null if the checkpoint failed. */
 type CheckpointCallback = (metadata: CheckpointMetadata | null) => void;
 
 export class Checkpoints {
-  /** Checkpoints written since this node was started. */
   writtenCount = 0;
-  /** The duration of each checkpoint until it was flushed. */
+  /** Durations of checkpoints, from their start until they are flushed. */
   readonly durations = new DurationHistogram();
-  /** Bytes of rows of each checkpoint. */
+  /** Sizes of checkpoints, in bytes of rows. */
   readonly sizes = new Histogram();
   readonly #store: StateStore;
   readonly #log: WriteAheadLog;
   readonly #budgets: StorageBudgets;
   readonly #host: CheckpointsHost;
-  /** The newest flushed checkpoints. */
+  /** The metadata of each Raft group's newest flushed checkpoint. */
   readonly #latest: Map<GroupId, CheckpointMetadata>;
-  /** Groups that are installing a snapshot. */
   readonly #installingGroups = new Set<GroupId>();
-  /** For each group, the bytes that it had applied when its last checkpoint began, and the monotonic time, ms. */
+  /** For each group, its applied bytes and the monotonic time when its last checkpoint began. */
   readonly #lastBegun = new Map<GroupId, { readonly applied: number; readonly at: number }>();
-  /** The same for groups that have had none since the start of the node. */
+  /** The fallback for `#lastBegun` in groups that have had no checkpoint since the node started. */
   readonly #nodeStart: { readonly applied: number; readonly at: number };
-  /**
-   * What was last seen of each group, since only few groups do anything in a turn: the bytes that it had applied, and the bytes of changed rows. `at`: since
-   * when it has applied nothing more, monotonic ms.
-   */
+  /** Cached byte counts per group, since few groups change per iteration. `at` is when the group last applied. */
   readonly #observed = new Map<GroupId, { readonly applied: number; readonly dirty: number; readonly at: number }>();
-  /** The greatest number of a space that was ever used in the state store. */
+  /** The highest key space number ever used in the state store. */
   #lastSpace: number;
-  /** Checkpoints that have begun, at most one per group. Only the first is being written. */
+  /** Checkpoints that have begun, at most one per group. Only the first one is being written. */
   readonly #running = new Map<GroupId, RunningCheckpoint>();
-  /** Who waits for a checkpoint of a group that has everything up to an entry. */
+  /** Callers waiting for a checkpoint of a Raft group that covers at least `index`. */
   #requests: {
     readonly group: GroupId;
     readonly index: number;
     readonly done: (metadata: CheckpointMetadata) => void;
   }[] = [];
-  /** Called once the running checkpoint of the group has ended. */
+  /** For each group, a callback to run when its current checkpoint ends. */
   readonly #afterCheckpoint = new Map<GroupId, () => void>();
 
-  /** `heads`: those of the checkpoints in the state store. */
+  /** `metadata` describes the checkpoints that are already in the state store. */
   constructor(
     store: StateStore,
     metadata: ReadonlyMap<GroupId, CheckpointMetadata>,
@@ -138,40 +129,36 @@ export class Checkpoints {
     this.#lastSpace = Math.max(0, ...store.spaces(), ...[...metadata.values()].map(({ space }) => space));
   }
 
-  /** The newest flushed checkpoint of a group. */
   latestOf(group: GroupId): CheckpointMetadata | undefined {
     return this.#latest.get(group);
   }
 
-  /** The index of the newest flushed checkpoint of a group; 0 when there is none. */
+  /** Returns the index of the group's newest flushed checkpoint, or 0 if there is none. */
   indexOf(group: GroupId): number {
     return this.#latest.get(group)?.index ?? 0;
   }
 
-  /** Number of runs in the logs of all groups. */
   get entryBatchCount(): number {
     let count = 0;
     for (const { raft } of this.#host.replicas()) count += raft.log.batchCount;
     return count;
   }
 
-  /** The number of an empty space of the state store. */
   allocateSpace(): number {
     return ++this.#lastSpace;
   }
 
-  /** Calls `done` as soon as the newest checkpoint of the group has everything up to `index`: within the call, the state store has just those rows. */
+  /** Calls `done` once the group's checkpoint covers `index`. During the call, the store has exactly its rows. */
   request(group: GroupId, index: number, done: (metadata: CheckpointMetadata) => void): void {
     this.#requests.push({ group, index, done });
     this.#host.onProgress();
   }
 
-  /** True when somebody waits for a checkpoint. */
   get hasRequests(): boolean {
     return this.#requests.length > 0;
   }
 
-  /** Begins a checkpoint if one is due, and removes log that is no longer needed. */
+  /** Begins a checkpoint if one is due, and compacts the log entries that are no longer needed. */
   checkDue(): void {
     if (this.hasRequests) this.#resolveRequests();
     const due = this.#running.size === 0 ? this.#findDueReplica() : null;
@@ -179,13 +166,13 @@ export class Checkpoints {
     this.#compactLog();
   }
 
-  /** Writes the next part of the running checkpoint. True when more is left for the next turn. */
+  /** Writes the next slice of the current checkpoint. Returns true if more is left for the next loop iteration. */
   writeSlice(): boolean {
     const [checkpoint] = this.#running.values();
     return checkpoint !== undefined && this.#advance(checkpoint);
   }
 
-  /** Begins a checkpoint of exactly the entries that the replica has applied. False if none can begin now. */
+  /** Begins a checkpoint at exactly the replica's applied index. Returns false if none can begin now. */
   capture(replica: Replica, onFlushed: CheckpointCallback): boolean {
     if (!this.#canBegin(replica)) return false;
     this.#begin(replica, onFlushed);
@@ -193,12 +180,12 @@ export class Checkpoints {
     return true;
   }
 
-  /** True while the rows of the group in the state store are being changed by a checkpoint or a snapshot. */
+  /** True while a checkpoint or a snapshot is changing the group's rows in the state store. */
   isChanging(group: GroupId): boolean {
     return this.#running.has(group) || this.#installingGroups.has(group);
   }
 
-  /** Calls `begins` once no checkpoint of the group is being written. If it returns true, no checkpoint begins before `installed`. */
+  /** Calls `tryBegin` once the group has no running checkpoint. If it returns true, checkpoints await the install. */
   lockWhenIdle(group: GroupId, tryBegin: () => boolean): void {
     const begin = () => {
       if (tryBegin()) this.#installingGroups.add(group);
@@ -207,7 +194,7 @@ export class Checkpoints {
     else begin();
   }
 
-  /** A snapshot with this head is in the state store. Drops the rows that the group had before. */
+  /** Makes an installed snapshot the group's newest checkpoint, and drops the group's previous rows. */
   onSnapshotInstalled(group: GroupId, metadata: CheckpointMetadata): void {
     const previous = this.#latest.get(group);
     this.#latest.set(group, metadata);
@@ -215,7 +202,7 @@ export class Checkpoints {
     if (previous !== undefined) this.#dropSpace(previous.space);
   }
 
-  /** Gives up the running checkpoint, unless it is being committed. */
+  /** Aborts all running checkpoints, except one that is being committed. */
   close(): void {
     for (const { isCommitting, transaction } of this.#running.values()) if (!isCommitting) transaction.abort();
   }
@@ -253,7 +240,7 @@ export class Checkpoints {
     const satisfied = this.#requests.filter(
       ({ group, index }) => this.indexOf(group) >= index && !this.#running.has(group),
     );
-    // A stopped replica may never get that far. The request that waits for it ends by its own timeout.
+    // A stopped replica may never reach the index. The waiting request then fails by its own timeout.
     const isUnreachable = ({ group, index }: { group: GroupId; index: number }) => {
       const replica = this.#host.replica(group);
       return replica?.stopped != null && replica.readableIndex < index;
@@ -265,7 +252,6 @@ export class Checkpoints {
     }
   }
 
-  /** The group whose checkpoint is due, or null. */
   #findDueReplica(): Replica | null {
     for (const { group, index } of this.#requests) {
       const replica = this.#host.replica(group);
@@ -277,7 +263,7 @@ export class Checkpoints {
       const replica = this.#host.replica(pin.group);
       if (replica !== undefined && this.indexOf(pin.group) < pin.index) {
         if (this.#canBegin(replica)) return replica;
-        // The entries that keep the segment are not committed, and may never be.
+        // The entries that pin the segment are uncommitted and may never commit, so rewrite them at the log's end.
         if (replica.applied === this.indexOf(pin.group)) {
           const fraction = replica.raft.isMember ? REWRITE_FRACTION : REWRITE_FRACTION_AFTER_LEAVING;
           replica.raft.rewriteUnapplied(log_budget * RETAINED_LOG_FRACTION * fraction, this.#host.now());
@@ -314,7 +300,7 @@ export class Checkpoints {
       }
     }
     if (!hasChanges || dirty <= dirtyBytesMax(this.#budgets)) return null;
-    // Look at all groups anew next time: one that may not begin now may do so by then, and the one that begins has less to write.
+    // Recheck all groups next time: a blocked group may be ready by then, and this one will have fewer dirty rows.
     this.#observed.clear();
     return dirtiest;
   }
@@ -325,7 +311,7 @@ export class Checkpoints {
     return isAvailable && replica.applied > this.indexOf(group);
   }
 
-  /** Adds the next rows, or commits them when there are no more. True when more rows are left. */
+  /** Adds the next rows to the transaction, or commits it if there are none. Returns true if more rows are left. */
   #advance(checkpoint: RunningCheckpoint): boolean {
     const { transaction, metadata, replica } = checkpoint;
     if (checkpoint.isCommitting) return false;
@@ -339,7 +325,8 @@ export class Checkpoints {
       checkpoint.hasAllRows = rows === null;
       if (!checkpoint.hasAllRows) return true;
     }
-    // The term of the replica has to be durable first. Otherwise, after a crash, it could follow a deposed leader that lacks entries of the checkpoint.
+    // The term must be durable first. Otherwise, after a crash, the replica could follow a deposed leader that lacks
+    // entries of the checkpoint.
     if (replica.raft.durableTerm < checkpoint.term) return false;
     checkpoint.isCommitting = true;
     const { id } = replica.raft;
@@ -350,7 +337,7 @@ export class Checkpoints {
     return false;
   }
 
-  /** Returns undefined if a row cannot be encoded, which abandons the checkpoint and stops the replica. */
+  /** Returns undefined if a row cannot be encoded, which aborts the checkpoint and stops the replica. */
   #encodeNextRows(checkpoint: RunningCheckpoint): Buffer | null | undefined {
     const { view, transaction, replica } = checkpoint;
     try {
@@ -382,7 +369,7 @@ export class Checkpoints {
     this.#host.onProgress();
   }
 
-  /** Removes the oldest segments of the log, except what is kept for members that were away for a short while. */
+  /** Removes the oldest log segments, except those that are retained for briefly absent members. */
   #compactLog(): void {
     for (let pin = this.#findOldestPin(); pin !== null; pin = this.#findOldestPin()) {
       const { group, index, bytes } = pin;
@@ -399,7 +386,7 @@ export class Checkpoints {
     }
   }
 
-  // The group that keeps the oldest segment when the log is too long, else null. The length of the whole log is checked first, because that costs nothing.
+  // If the log is too long, returns what pins its oldest segment. The total size is checked first, because it is cheap.
   #findOldestPin(): SegmentPin | null {
     if (!this.#isLogTooLong(this.#log.usedBytes())) return null;
     const pin = this.#log.findPin();
@@ -417,7 +404,7 @@ export class Checkpoints {
   }
 }
 
-/** A checkpoint is due when all groups together have more bytes than this that are not in the state store. It is taken of the group that has most of them. */
+/** Above this many unwritten row bytes in all groups together, the group that has the most gets a checkpoint. */
 export function dirtyBytesMax({ memory_budget }: StorageBudgets): number {
   return memory_budget * DIRTY_FRACTION;
 }

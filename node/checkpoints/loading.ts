@@ -1,34 +1,28 @@
-/**
- * What a node loads after its start: the state of each group from its checkpoint, one after the other. Meanwhile the replicas vote and take entries, but apply
- * and answer nothing.
- */
+/** Loads checkpoints at startup. Until loaded, a replica votes and accepts entries, but applies and serves nothing. */
 import type { Replica } from '../replicas/replica.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 
-/** Fills the machine of a replica from the checkpoint with that head. */
 export type LoadCheckpoint = (replica: Replica, metadata: CheckpointMetadata, done: () => void) => void;
 
 export class StateLoader {
   readonly #pending = new Map<Replica, CheckpointMetadata>();
   readonly #coordination: Replica;
 
-  /** `coordination`: the replica of `c`. It comes first, because all others need it. */
+  /** The coordination group's replica is loaded first, because all other groups depend on it. */
   constructor(coordination: Replica) {
     this.#coordination = coordination;
   }
 
-  /** Suspends a replica until it is loaded. */
+  /** Queues a replica for loading, and suspends it until its state is loaded. */
   add(replica: Replica, metadata: CheckpointMetadata): void {
     this.#pending.set(replica, metadata);
     replica.suspend(replica.machine);
   }
 
-  /** True while the replica is not loaded. */
   isPending(replica: Replica): boolean {
     return this.#pending.has(replica);
   }
 
-  /** Loads all replicas, then calls `done`. */
   loadAll(load: LoadCheckpoint, done: () => void): void {
     const [next] = [...this.#pending].sort(([a], [b]) => this.#priorityOf(b) - this.#priorityOf(a));
     if (next === undefined) {
@@ -42,7 +36,7 @@ export class StateLoader {
     });
   }
 
-  /** Clients wait for groups that this node leads; those that wait already come first. */
+  /** Groups that this node leads are loaded earlier, and so are groups with more waiting requests. */
   #priorityOf(replica: Replica): number {
     if (replica === this.#coordination) return Number.POSITIVE_INFINITY;
     return Number(replica.raft.isLeader) + replica.commandsWaiting + replica.readsWaiting;

@@ -1,52 +1,47 @@
 /**
- * Repair of a node whose log or state store was damaged: its replicas have no vote until they hold again everything that they can have acknowledged
- * (raft/repair.ts says why that is enough). This file does the part outside of the cores: it asks all other members for their terms, and records for each group
- * when the repair is over. A replica that is no longer a member of its group is filled by nobody. It stays without a vote, over all restarts, until its node
- * joins the group again: with an empty log it could help to elect a node that never heard of its own removal.
+ * Repairs a node whose log or state store was corrupt. Its replicas cannot vote until they again hold every entry that
+ * they may have acknowledged (the Raft core's repair module explains why that suffices). This module queries all other
+ * members for their terms, and records when each group's repair is complete.
+ *
+ * A replica that has left its group receives no entries, so it cannot vote, even across restarts, until it rejoins.
+ * With an empty log, it could help elect a node that never learned of its own removal.
  */
 import type { Message } from '../../protocol/messages.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 
-/** What a repair needs from its node. */
 export interface NodeRepairHost {
   now(): number;
   send(to: NodeId, message: Message): void;
-  /** Makes sure that there is a link to a member. */
   ensureConnected(to: NodeId): void;
-  /** True when this node should have a replica of the group, as far as it knows. */
+  /** True if this node should have a replica of the group, according to its local state. */
   isMemberOf(group: GroupId): boolean;
-  /** Records that the repair of the group is over. */
   persistRepaired(group: GroupId, done: () => void): void;
-  /** Called when all replicas are whole that are members of their groups. */
+  /** Called once every replica that is still a member of its group is repaired. */
   onComplete(): void;
 }
 
-/** Interval between questions to all members, ms. */
 const QUERY_INTERVAL_MS = 500;
 
 export class NodeRepair {
   readonly #host: NodeRepairHost;
-  /** All other members, as far as they are known now. */
   readonly #peers: () => readonly NodeId[];
-  /** Members that have answered, or that need not. */
+  /** Members that have reported their terms, or that were removed and need not report. */
   readonly #responded = new Set<NodeId>();
-  /** True once all members were heard. */
   #hasAllTerms = false;
-  /** The greatest term of each group that a member has told. */
+  /** The highest term that any member has reported for each Raft group. */
   readonly #highestTerms = new Map<GroupId, number>();
-  /** Replicas that are not whole yet. */
   readonly #unrepaired: Map<GroupId, RaftGroup>;
   #nextQueryAt = Number.NEGATIVE_INFINITY;
 
-  /** `broken`: the replicas without a vote. `others`: all other members; some may come and go meanwhile. */
+  /** `unrepaired` are the replicas that cannot vote. `peers` returns all other members, which can change. */
   constructor(unrepaired: Iterable<RaftGroup>, peers: () => readonly NodeId[], host: NodeRepairHost) {
     this.#unrepaired = new Map([...unrepaired].map((group) => [group.id, group]));
     this.#host = host;
     this.#peers = peers;
   }
 
-  /** Members that have to answer before the repair can go on. */
+  /** The members that must report their terms before the repair can proceed. */
   get awaitedMembers(): readonly NodeId[] {
     return this.#hasAllTerms
       ? []
@@ -55,21 +50,21 @@ export class NodeRepair {
           .sort();
   }
 
-  /** True when no broken replica is left that is a member of its group. */
+  /** True if every replica that is still a member of its group has been repaired. */
   get isComplete(): boolean {
     return this.#hasAllTerms && ![...this.#unrepaired.keys()].some((group) => this.#host.isMemberOf(group));
   }
 
   /**
-   * Asks all other members. Returns when to call it again, monotonic ms. All links came up after this node was started, so what was promised before went over
-   * links that are gone. Members that have answered are still asked, until the repair is over: a node without a vote has nothing else to send, and would not
-   * notice for long that a leader has lost its power.
+   * Queries all other members for their terms, and returns the monotonic time of the next query. All connections are
+   * newer than this process, so earlier promises went over connections that no longer exist. Queries continue until the
+   * repair ends, because a non-voting node sends nothing else and would be slow to notice that a leader is gone.
    */
   poll(): number {
     const now = this.#host.now();
     if (now >= this.#nextQueryAt) {
       if (this.isComplete) return Number.POSITIVE_INFINITY;
-      // The first time, leave the others time to connect.
+      // On the first query, give the peers time to connect to this node.
       const isRetry = this.#nextQueryAt > Number.NEGATIVE_INFINITY;
       this.#nextQueryAt = now + QUERY_INTERVAL_MS;
       for (const peer of this.#peers()) {
@@ -81,8 +76,8 @@ export class NodeRepair {
   }
 
   /**
-   * A member has answered. Nobody has to wait for members that it knows to be removed: the majority that removed them has gone on to a term in which no promise
-   * to them counts, and one of that majority is among the members that answer.
+   * Handles a member's terms. The repair need not wait for members that it reports as removed: the majority that
+   * removed them is in a later term, where no promise to them counts, and at least one of that majority responds.
    */
   onTerms(peer: NodeId, terms: readonly (readonly [GroupId, number])[], removed: readonly NodeId[]): void {
     if (this.#hasAllTerms) return;
@@ -95,7 +90,7 @@ export class NodeRepair {
       group.enterRepairTerm(this.#highestTerms.get(id) ?? 0, this.#host.now());
   }
 
-  /** A replica holds everything again that it can have acknowledged. */
+  /** Called when a replica again holds every entry that it may have acknowledged. */
   onReplicaRepaired(id: GroupId): void {
     const group = this.#unrepaired.get(id);
     if (group === undefined) return;

@@ -1,23 +1,22 @@
-/** Restores a state machine from a checkpoint: reads its rows from the state store, some in each turn. */
+/** Restores a state machine from a checkpoint, reading a slice of rows from the state store per loop iteration. */
 import type { Scheduler } from '../../protocol/env.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
 
-/** Most bytes of keys and values that are taken over in one turn. */
+/** Maximum bytes of keys and values that are loaded per loop iteration. */
 const SLICE_BYTES_MAX = 256 << 10;
-/** The same at first, and where rows were skipped: the next ones may be skipped too, and reading them would be in vain. */
+/** The slice size at the start and after rows were skipped, because the next rows may be skipped too. */
 const SLICE_BYTES_MIN = 256;
 
-/** Where a machine is restored from. */
 export interface RestoreSource {
   readonly scheduler: Scheduler;
   readonly store: StateStore;
-  /** True when the state store is being closed: then nothing more is read, and `done` is not called. */
+  /** True once the state store is closing. The restore then stops without calling `done`. */
   isClosed(): boolean;
 }
 
-/** Fills an empty machine. `done` is called later, with an error when rows are damaged or of an unknown format. */
+/** Loads an empty state machine asynchronously. `done` receives an error if rows are corrupt or of unknown format. */
 export function restoreCheckpoint(
   { scheduler, store, isClosed }: RestoreSource,
   machine: GroupMachine,
@@ -27,7 +26,7 @@ export function restoreCheckpoint(
   let reader = store.read(metadata.space, null);
   let bytes_max = SLICE_BYTES_MIN;
   const loadSlice = () => {
-    // A reader of a closed state store returns no rows, which is not the end of the rows.
+    // A reader of a closed state store returns no rows, which must not be mistaken for the end of the checkpoint.
     if (isClosed()) return;
     try {
       const rows = reader.next(bytes_max);

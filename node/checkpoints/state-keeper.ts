@@ -1,7 +1,4 @@
-/**
- * Keeps the state of a node's groups on disk: writes checkpoints, sends snapshots to members that are far behind, installs those of leaders that are far ahead,
- * and moves bodies of messages out of memory when there are too many.
- */
+/** Manages a node's stored Raft state: checkpoints, snapshot transfers, repair, and eviction of message bodies. */
 import type { Message } from '../../protocol/messages.js';
 import type { Damage, Installed, RepairState } from '../../protocol/node-state.js';
 import type { RecoveredStorage } from '../groups/group-core.js';
@@ -20,50 +17,41 @@ import { StateLoader } from './loading.js';
 import { NodeRepair } from './repair.js';
 import { restoreCheckpoint } from './restore.js';
 
-/** Least time between two checks of the size of memory and log, ms: there are thousands of turns in a second. */
+/** Minimum interval between checks of memory and log size. A node runs thousands of loop iterations per second. */
 const CHECK_INTERVAL_MS = 25;
-/** The same while somebody waits for a checkpoint, or bodies are being read ahead. */
+/** The check interval while a caller waits for a checkpoint, or message bodies are being prefetched. */
 const URGENT_CHECK_INTERVAL_MS = 5;
-/** The same while nothing is applied, and no checkpoint ends. */
+/** The check interval while no entry is applied and no checkpoint ends. */
 const IDLE_CHECK_INTERVAL_MS = 1000;
-/** Bytes of messages that are read ahead in one turn. */
 const PREFETCH_BYTES = 256 << 10;
-/** The share of the memory budget for bodies of messages. */
+/** The fraction of the memory budget for message bodies. */
 export const BODY_MEMORY_FRACTION = 3 / 8;
 
-/** Log is kept for a lagging member that has answered within this time, ms. */
+/** Log entries are retained for a lagging member that has responded within this time. */
 const CATCH_UP_WINDOW_MS = 5000;
 
-/** A member under repair asks for terms at least this often, ms. */
+/** A member counts as under repair if it has queried the terms within this time. */
 const REPAIR_QUERY_WINDOW_MS = 3000;
 
-/** What a state keeper needs from its node. */
 export interface StateStorageHost {
   wake(): void;
-  /** Called when what the node tells about itself has changed. */
   onStatusChanged(): void;
   send(to: NodeId, message: Message): void;
-  /** Makes sure that there is a link to a member. */
   ensureConnected(to: NodeId): void;
-  /** All other members. */
   peers(): readonly NodeId[];
   event(event: string, fields: Readonly<Record<string, unknown>>): void;
-  /** True if the group's replica is stopped, and has requested its state from that member. */
+  /** True if the group's replica is stopped and has requested its state from `member`. */
   isRebuildSource(group: GroupId, member: NodeId): boolean;
-  /** A snapshot has replaced the state of a stopped replica. */
   onRebuilt(replica: Replica): void;
-  /** Records that the group is no longer damaged. */
   persistRepaired(group: GroupId, done: () => void): void;
-  /** The node cannot go on. StorageError ROT means that its data is damaged. */
+  /** Stops the node. A StorageError with the code ROT means that the node's data is corrupt. */
   fatal(error: Error): void;
 }
 
-/** What was found on disk, and the groups that it belongs to. */
 export interface StateStorageOptions
   extends Pick<RecoveredStorage, 'store' | 'checkpointMetadata' | 'log' | 'corruptions'> {
   readonly groups: Groups;
   readonly budgets: StorageBudgets;
-  /** True when data of this node was damaged. */
   readonly needsRepair: boolean;
 }
 
@@ -78,18 +66,16 @@ export class StateStorage {
   readonly #env: Environment;
   readonly #groups: Groups;
   readonly #host: StateStorageHost;
-  /** By group, the snapshot that was installed last. */
   readonly #lastInstalled = new Map<GroupId, Installed>();
   readonly #loader: StateLoader;
-  /** Replicas whose machines are loading rows from the state store. */
+  /** Replicas whose state machines are loading rows from the state store. */
   readonly #restoring = new Set<Replica>();
   #repair: NodeRepair | null = null;
-  /** Members under repair: when each first asked for terms, and when last. */
+  /** For each member under repair, the monotonic times of its first and its latest query for terms. */
   readonly #repairingMembers = new Map<NodeId, { readonly since: number; at: number }>();
   #lastCheckAt = Number.NEGATIVE_INFINITY;
-  /** Something was applied since then, or a checkpoint has ended. */
+  /** True if an entry was applied or a checkpoint has ended since the last check. */
   #hasChanges = true;
-  /** Bodies were read ahead then. */
   #isPrefetching = false;
   #isClosed = false;
 
@@ -178,26 +164,26 @@ export class StateStorage {
     });
   }
 
-  /** The state of this node's repair; null when there is none. */
+  /** The status of this node's repair; null if no repair is in progress. */
   get repair(): RepairState | null {
     return this.#repair === null || this.#repair.isComplete
       ? null
       : { unheard: this.#repair.awaitedMembers, damaged: this.corruptions };
   }
 
-  /** How long a member has been under repair, as far as it has told, ms; 0 when it is not. */
+  /** Returns how long a member has been under repair, judging by its queries for terms; 0 if it is not. */
   repairDuration_ms(id: NodeId): number {
     const { since, at } = this.#repairingMembers.get(id) ?? { since: 0, at: Number.NEGATIVE_INFINITY };
     const now = this.#env.scheduler.now();
     return now - at < REPAIR_QUERY_WINDOW_MS ? now - since : 0;
   }
 
-  /** The snapshot of a group that was installed last; null when there was none since the start. */
+  /** Returns the group's most recently installed snapshot; null if there was none since the node started. */
   lastInstalledSnapshot(group: GroupId): Installed | null {
     return this.#lastInstalled.get(group) ?? null;
   }
 
-  /** True while a snapshot of the group is arriving or being installed. */
+  /** True while a snapshot of the Raft group is being received or installed. */
   isInstalling(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
     if (replica?.stopped != null) return false;
@@ -205,7 +191,7 @@ export class StateStorage {
     return isLoadingSnapshot || this.snapshotReceiver.isReceiving(group);
   }
 
-  /** Restores every machine from its checkpoint, and calls `done` when all have their rows. The node may take part meanwhile. */
+  /** Restores every state machine from its checkpoint, then calls `done`. Raft can run during the load. */
   load(done: () => void): void {
     const spaces = new Set<number>();
     for (const replica of this.#groups.replicas()) {
@@ -214,12 +200,12 @@ export class StateStorage {
       spaces.add(metadata.space);
       this.#loader.add(replica, metadata);
     }
-    // Other spaces are left over from snapshots that were cut short or replaced.
+    // Any other key space is left over from an interrupted or superseded snapshot.
     for (const space of this.store.spaces()) if (!spaces.has(space)) this.#dropSpace(space);
     this.#loader.loadAll((replica, metadata, onLoaded) => this.#restore(replica, metadata, onLoaded), done);
   }
 
-  /** True if neither a checkpoint nor a snapshot nor a load is using the replica's rows in the state store. */
+  /** True if no checkpoint, snapshot or load is using the replica's rows in the state store. */
   isIdle(replica: Replica): boolean {
     const isLoading = this.#restoring.has(replica) || this.#loader.isPending(replica);
     return !isLoading && !this.checkpoints.isChanging(replica.raft.id);
@@ -233,20 +219,20 @@ export class StateStorage {
     else this.#restore(replica, metadata, () => {});
   }
 
-  /** Takes from the cores' output what concerns snapshots and repair. */
+  /** Handles the parts of the Raft output that concern snapshots and repair. */
   handleOutput({ snapshots, repaired, changes, hasProgress }: GroupsOutput): void {
     if (hasProgress) this.#hasChanges = true;
     if (snapshots.length > 0) this.#host.onStatusChanged();
     for (const { group, role, term } of changes) {
       if (role !== 'leader') this.snapshotSender.onLeadershipLost(group);
-      // A snapshot that is being installed is not given up.
+      // A new term aborts an incoming snapshot, unless the snapshot is already being installed.
       if (this.#isReplaceable(group)) this.snapshotReceiver.onNewTerm(group, term);
     }
     for (const { group, to } of snapshots) this.snapshotSender.start(group, to);
     for (const group of repaired) this.#repair?.onReplicaRepaired(group);
   }
 
-  /** Takes a message from a member. False when it is about something else. */
+  /** Handles a peer's snapshot or repair message. Returns false for any other kind of message. */
   receive(from: NodeId, message: Message): boolean {
     if (!this.#dispatch(from, message)) return false;
     this.#host.onStatusChanged();
@@ -276,7 +262,7 @@ export class StateStorage {
     }
   }
 
-  /** Called at the end of each turn. Returns when to call it again, monotonic ms. */
+  /** Called at the end of each loop iteration. Returns the monotonic time at which to call it again. */
   poll(): number {
     const now = this.#env.scheduler.now();
     if (now >= this.#lastCheckAt + this.#checkInterval_ms()) {
@@ -311,13 +297,13 @@ export class StateStorage {
     return this.#hasChanges ? CHECK_INTERVAL_MS : IDLE_CHECK_INTERVAL_MS;
   }
 
-  // Reads bodies into memory that will be wanted soon, and frees others, so that all shards together keep to the budget.
+  // Prefetches message bodies that will be needed soon, and evicts others to keep all shards within the budget.
   #balanceBodyMemory(): void {
     const stores = [...this.#groups.messageStores()];
     this.#isPrefetching = stores.reduce((sum, store) => sum + store.prefetch(PREFETCH_BYTES), 0) > 0;
     const usedBytes = stores.reduce((sum, { indexed, resident }) => sum + indexed + resident, 0);
     if (usedBytes <= this.budgets.memory_budget * BODY_MEMORY_FRACTION) return;
-    // Stores with few bytes in memory keep them. The others share what is left.
+    // Message stores below their equal share keep their bodies. The other stores split the remaining budget.
     let remainingBytes =
       this.budgets.memory_budget * BODY_MEMORY_FRACTION - stores.reduce((sum, { indexed }) => sum + indexed, 0);
     stores.sort((a, b) => a.resident - b.resident);
@@ -344,7 +330,7 @@ export class StateStorage {
     return coordination.suspended ? [] : clusterMap.removedIds();
   }
 
-  // A stopped replica may stay suspended indefinitely, and a snapshot is what ends that.
+  // A stopped replica may stay suspended indefinitely, so it must be able to accept a snapshot, which resumes it.
   #isReplaceable(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
     if (replica === undefined) return false;
@@ -356,11 +342,11 @@ export class StateStorage {
     if (replica === undefined || !this.#isReplaceable(group)) return false;
     const { raft, stopped, applied } = replica;
     if (leaderTerm !== REBUILD_TERM) return raft.canInstall(index, leaderTerm);
-    // The result must be what a checkpoint of this replica could have been: committed here, and in a durable term.
+    // A rebuild must equal a possible checkpoint of this replica: committed locally, and in a durable term.
     return stopped !== null && applied <= index && index <= raft.commit && raft.durableTerm === raft.term;
   }
 
-  // The rows of another state are on their way into the state store, so the machine must not apply anything meanwhile.
+  // The snapshot's rows are being written to the state store, so the state machine must not apply entries.
   #suspendReplica(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
     replica?.suspend(replica.machine);
@@ -400,7 +386,7 @@ export class StateStorage {
         this.#restoring.delete(replica);
         if (error !== null && !isContainable(error)) return this.#fatal(error);
         replica.resume(metadata.index);
-        // A row with a valid checksum that does not decode may be the same on every replica, so the store is kept.
+        // A row with a valid checksum that cannot be decoded may be identical on every replica, so the store is kept.
         if (error !== null) replica.fail('rows', error);
         this.#groups.onStateReplaced();
         done(error === null);
@@ -414,7 +400,7 @@ export class StateStorage {
     });
   }
 
-  // Errors of a store that is being closed do not matter: unwritten rows only cost time at the next start.
+  // Ignore errors while the state store is closing: unwritten rows only make the next start slower.
   #fatal(error: Error): void {
     if (!this.#isClosed) this.#host.fatal(error);
   }

@@ -1,25 +1,23 @@
-/** Counts elections and changes of leader, by comparing a replica's state after each turn with the one before. */
+/** Counts elections and leader changes by comparing a replica's Raft state between loop iterations. */
 import type { NodeId } from '../raft/types.js';
 
-/** What has to be known of the replica's state. */
 export interface ElectionState {
   readonly isLeader: boolean;
   readonly term: number;
-  /** '' while the replica knows no leader. */
+  /** '' while the replica knows of no leader. */
   readonly leader: NodeId;
   /** The candidate that the replica voted for in `term`. */
   readonly vote: NodeId;
-  /** While it is being repaired, a replica votes for itself without being a candidate (raft/repair.ts). */
+  /** While it is being repaired, a replica votes for itself without being a candidate. */
   readonly isRepairing: boolean;
 }
 
 export class ElectionCounts {
-  /** Elections in which this node was a candidate, and those that it won. */
   campaigns = 0;
   won = 0;
-  /** Times it stopped leading. */
+  /** The number of times that this node stopped being the leader. */
   lost = 0;
-  /** Changes of leader. The same leader in a new term counts as a change. */
+  /** The same leader in a new term also counts as a leader change. */
   leaderChanges = 0;
   readonly #self: NodeId;
   #term: number;
@@ -27,13 +25,13 @@ export class ElectionCounts {
   #leader: NodeId = '';
   #leaderTerm = 0;
 
-  /** `term` was read from disk: what this node did in that term happened before its last start, and is not counted. */
+  /** `term` is the term read from disk. Elections in that term predate this process, so they are not counted. */
   constructor(self: NodeId, term: number) {
     this.#self = self;
     this.#term = term;
   }
 
-  /** Takes the state at the end of a turn. A change that is undone within the same turn is not counted. */
+  /** Records the state at the end of a loop iteration. A change undone within one iteration is not counted. */
   observe({ isLeader, term, leader, vote, isRepairing }: ElectionState): void {
     const isNewTerm = term > this.#term;
     // A candidate votes for itself in a new term.

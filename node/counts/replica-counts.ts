@@ -1,25 +1,22 @@
-/** What a replica counts while it works: plain numbers, read when somebody asks for metrics. */
+/** A replica's counters and histograms, which are read when metrics are requested. */
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { ElectionCounts } from './leadership.js';
 import type { RequestCounts } from './tally.js';
 
 export class ReplicaCounts {
-  /** Commands of all groups of the node. */
+  /** Command counts, shared by all Raft groups of the node. */
   readonly commands: RequestCounts;
   readonly elections: ElectionCounts;
-  /** From the arrival of a command to its answer. */
+  /** Time from the arrival of a command to its response. */
   readonly commandLatency = new DurationHistogram();
-  /** From the arrival of a read to its answer. */
+  /** Time from the arrival of a read to its response. */
   readonly readLatency = new DurationHistogram();
-  /** Entries proposed together. */
+  /** The number of entries in each proposed batch. */
   readonly proposalSizes = new Histogram();
-  /** Payload of entries proposed. */
   proposedBytes = 0;
-  /** Entries that were not taken. */
   rejectedProposals = 0;
-  /** Commands refused for their fencing tokens: told on the leader, those that waited among them. */
+  /** Commands rejected for their fencing tokens, including commands that had waited. Counted on the leader. */
   fencedCommands = 0;
-  /** Entries applied since this process began. */
   appliedEntries = 0;
 
   constructor(commands: RequestCounts, elections: ElectionCounts) {

@@ -1,6 +1,6 @@
-/** What took longest within the last hour. It is kept by slices of time, so that what is slow now is found again when worse things are forgotten. */
+/** Tracks the slowest items of the last hour in time buckets, so recent items surface as older, slower ones expire. */
 
-/** What is told; each slice keeps as many. */
+/** The number of slowest items that are reported, and that each time bucket holds. */
 export const SLOWEST_MAX = 20;
 const BUCKET_COUNT = 12;
 const BUCKET_MS = 3_600_000 / BUCKET_COUNT;
@@ -11,13 +11,13 @@ interface TimedItem<T> {
 }
 
 export class SlowestItems<T> {
-  /** The present slice comes first. */
+  /** Newest time bucket first. */
   #buckets: TimedItem<T>[][] = [[]];
   #bucketEndsAt = 0;
-  /** What takes no longer is none of the slowest of the present slice. */
+  /** An item must be slower than this to enter the current time bucket. */
   #threshold_ms = 0;
 
-  /** Asked for everything that is done, so that only what is kept has to be described. */
+  /** True if an item of this duration would be kept. Lets the caller skip building items that would be dropped. */
   isSlowEnough(ms: number, now: number): boolean {
     return ms > this.#threshold_ms || now >= this.#bucketEndsAt;
   }
@@ -31,7 +31,7 @@ export class SlowestItems<T> {
     this.#threshold_ms = bucket.length === SLOWEST_MAX ? (bucket.at(-1)?.ms ?? 0) : 0;
   }
 
-  /** The slowest first. */
+  /** Returns the slowest items of the last hour, slowest first. */
   list(now: number): T[] {
     this.#rotateBuckets(now);
     const all = this.#buckets.flat().sort((a, b) => b.ms - a.ms);

@@ -1,15 +1,14 @@
-/** Requests counted by what was asked and what came of it. */
+/** Counts requests by operation and outcome. */
 import { findOperation } from '../../protocol/operations.js';
 
-/** What may come of a request. */
 export const REQUEST_OUTCOMES = { done: 0, refused: 1, pending: 2, failed: 3, unknown: 4 } as const;
 export type RequestOutcomeCode = (typeof REQUEST_OUTCOMES)[keyof typeof REQUEST_OUTCOMES];
 
-/** Numbers of operations that are counted apart; all others count as 0. */
+/** Operation numbers below this limit are counted separately. All others are counted as operation 0. */
 const OPERATIONS_MAX = 256;
 const OUTCOME_COUNT = Object.keys(REQUEST_OUTCOMES).length;
 
-/** Commands by which clients keep order among their own, and those that the caches of nodes send: nobody asked for the work that they are. */
+/** Protocol overhead that no application requested: clients' bookkeeping, and the commands of the nodes' caches. */
 const OVERHEAD_OPERATIONS = /^(?:session|lane|line)\.|^lock\.news$/;
 const APPLICATION_OPERATIONS: readonly number[] = Array.from({ length: OPERATIONS_MAX }, (_, number) => number).filter(
   (number) => {
@@ -18,17 +17,15 @@ const APPLICATION_OPERATIONS: readonly number[] = Array.from({ length: OPERATION
   },
 );
 
-/** A count for each operation and outcome. */
 export class RequestCounts {
   readonly #counts = new Float64Array(OPERATIONS_MAX * OUTCOME_COUNT);
 
-  /** Counts one. */
   increment(operation: number, outcome: RequestOutcomeCode): void {
     const slot = (operation < OPERATIONS_MAX ? operation : 0) * OUTCOME_COUNT + outcome;
     this.#counts[slot] = (this.#counts[slot] ?? 0) + 1;
   }
 
-  /** Answers of the state machines to what programs and people want done. */
+  /** The number of state machine responses to application requests, excluding protocol overhead. */
   get applicationTotal(): number {
     let sum = 0;
     for (const number of APPLICATION_OPERATIONS)
@@ -37,7 +34,7 @@ export class RequestCounts {
     return sum;
   }
 
-  /** The counts that are not 0. Operations of no known name are told as `other`. */
+  /** Returns the non-zero counts. Unknown operations are reported as `other`. */
   rows(): { operation: string; outcome: string; count: number }[] {
     const rows = new Map<string, { operation: string; outcome: string; count: number }>();
     for (let number = 0; number < OPERATIONS_MAX; number++) {

@@ -3,13 +3,12 @@ import type { Scheduler } from '../../protocol/env.js';
 import { fileError, runInParallel } from '../world/done.js';
 import type { Callback, File, FileSystem, OpenOptions } from '../world/world.js';
 
-/** A file system that can be made to fail. */
 export class FaultyFiles implements FileSystem {
   readonly #files: FileSystem;
   readonly #scheduler: Scheduler;
-  /** The disk is full: no file can grow, but room that was allocated before can still be written. */
+  /** If true, simulates a full disk: no file can grow, but space that is already allocated can still be written. */
   isFull = false;
-  /** Shortest duration of a sync, ms. */
+  /** Injected minimum duration of a sync. */
   sync_ms = 0;
 
   constructor(files: FileSystem, scheduler: Scheduler) {
@@ -71,7 +70,7 @@ export class FaultyFiles implements FileSystem {
     });
   }
 
-  /** Syncs, and waits until at least `sync_ms` have passed. */
+  /** Runs the sync, and calls `done` no sooner than `sync_ms` after the call. */
   #delaySync(sync: (onSynced: Callback) => void, done: Callback): void {
     const delay = (onSynced: Callback) => this.#scheduler.after(this.sync_ms, () => onSynced(null));
     if (this.sync_ms === 0) sync(done);
@@ -84,7 +83,7 @@ export class FaultyFiles implements FileSystem {
   }
 }
 
-/** The byte before and after. */
+/** The value of a byte before and after a bit flip. */
 export interface FlippedByte {
   readonly before: number;
   readonly after: number;

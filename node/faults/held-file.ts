@@ -1,14 +1,13 @@
-/** A file whose writes stay in memory until they are synced. Reads see them, but they are lost when the process is killed. */
+/** A file whose writes stay in memory until they are synced. Reads see them, but killing the process loses them. */
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { fileError, forEachLimited } from '../world/done.js';
 import { fileFromDescriptor } from '../world/real-files.js';
 import type { Callback, File, FileError } from '../world/world.js';
 
-/** Most unsynced bytes of a file. Further writes fail, which does not matter: a log never writes as much without a sync. */
+/** Maximum unsynced bytes per file. Further writes fail, but the log never writes this much without a sync. */
 export const UNSYNCED_BYTES_MAX = 256 << 20;
 
-/** Where a file or folder is on the disk. */
 export interface DiskLocation {
   readonly directory: { readonly realPath: string };
   readonly name: string;
@@ -19,16 +18,16 @@ interface BufferedWrite {
   readonly data: Buffer;
 }
 
-/** A file, which may have several names and be open several times. */
+/** The state of one file, which can have several names and several open handles. */
 export class VolatileFile {
   location: DiskLocation;
   #length: number;
   #handleCount = 0;
   #diskFile: File | null = null;
-  /** Written since the last sync began. */
+  /** The writes since the last sync began. */
   #unsynced: BufferedWrite[] = [];
   #unsynced_bytes = 0;
-  /** Being written to the disk. Reads still need them until they are there. */
+  /** The writes that the current sync is flushing. Reads need them until they are on disk. */
   #flushing: BufferedWrite[] = [];
   #isSyncing = false;
   #syncWaiters: Callback[] = [];
@@ -46,7 +45,7 @@ export class VolatileFile {
     return this.#length;
   }
 
-  /** Returns another handle of the file. @throws the operating system's error */
+  /** Returns a new handle of the file. @throws the operating system's error */
   open(durable: boolean): File {
     this.#diskFile ??= fileFromDescriptor(fs.openSync(this.realPath, 'r+'));
     this.#handleCount++;
@@ -73,7 +72,7 @@ export class VolatileFile {
     });
   }
 
-  /** Writes what is in memory to the disk, in order, then syncs. Calls that arrive meanwhile share the next sync. */
+  /** Flushes the buffered writes to disk in order, then syncs. Calls that arrive during a sync share the next one. */
   sync(done: Callback): void {
     this.#syncWaiters.push(done);
     if (!this.#isSyncing) this.#flush();
@@ -110,7 +109,7 @@ export class VolatileFile {
     );
   }
 
-  // Called only for open handles.
+  // Must be called only while the file has an open handle.
   #requireDiskFile(): File {
     if (this.#diskFile === null) throw new Error(`${this.realPath} is not open`);
     return this.#diskFile;
@@ -118,7 +117,6 @@ export class VolatileFile {
 }
 
 class VolatileFileHandle implements File {
-  /** null once closed. */
   #file: VolatileFile | null;
   readonly #isDurable: boolean;
 
@@ -163,7 +161,7 @@ class VolatileFileHandle implements File {
   }
 }
 
-/** Does `work` at once, but calls `done` later, as every call of Files does. */
+/** Runs `work` synchronously but calls `done` asynchronously, as every method of `Files` does. */
 export function runWithAsyncCallback<T>(done: Callback<T>, work: () => T): void {
   let callDone: () => void;
   try {
@@ -175,7 +173,7 @@ export function runWithAsyncCallback<T>(done: Callback<T>, work: () => T): void 
   setImmediate(callDone);
 }
 
-/** Copies the part of a piece that overlaps with `bytes`, which begin at `offset` of the file. */
+/** Copies the overlapping part of a buffered write into `bytes`, which starts at `offset` in the file. */
 function overlayWrite(write: BufferedWrite, bytes: Buffer, offset: number): void {
   const sourceStart = Math.max(0, offset - write.offset);
   const targetStart = Math.max(0, write.offset - offset);

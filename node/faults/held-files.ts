@@ -1,7 +1,7 @@
 /**
- * A file system for tests and drills that loses on `kill -9` what a power cut would lose. Written bytes reach the disk when their file is synced, and names when
- * their folder is synced; until then only this process sees them. A file or folder without a durable name is in a folder apart, which the next start empties.
- * Names are looked up synchronously, so that calls about the same name take effect in order.
+ * A file system for tests and drills that loses on `kill -9` what a power failure would lose. Bytes reach the disk when
+ * their file is synced, and names when their directory is synced; until then only this process sees them. Entries with
+ * no durable name are kept in a staging directory. Lookups are synchronous, so calls on one name take effect in order.
  */
 import fs from 'node:fs';
 import { basename, dirname, join } from 'node:path';
@@ -10,10 +10,10 @@ import { realFileSystem } from '../world/real-files.js';
 import type { Callback, File, FileSystem, OpenOptions } from '../world/world.js';
 import { type DiskLocation, runWithAsyncCallback, VolatileFile } from './held-file.js';
 
-/** Most unsynced changes of names in a folder. */
+/** Maximum number of unsynced name changes per directory. */
 const PENDING_CHANGES_MAX = 10_000;
 
-/** Makes such a file system. `aside` is the folder apart, on the same disk. Nobody else may use it: it is emptied. */
+/** `staging` is a directory on the same disk. It is emptied on each start, so nothing else may use it. */
 export function createVolatileFiles(staging: string): FileSystem {
   fs.rmSync(staging, { recursive: true, force: true });
   fs.mkdirSync(staging, { recursive: true });
@@ -22,12 +22,12 @@ export function createVolatileFiles(staging: string): FileSystem {
 
 class VolatileDirectory {
   location: DiskLocation | null;
-  /** The names that this process has used so far; null for a removed one. */
+  /** The entries that this process has used so far, by name; null for a removed entry. */
   readonly entries = new Map<string, VolatileFile | VolatileDirectory | null>();
-  /** What the next sync has to do on the disk, in order. Invariant: after it, the disk has the names that this process sees. */
+  /** The disk operations that the next sync runs in order, to give the disk the names that this process sees. */
   readonly pendingChanges: (() => void)[] = [];
 
-  /** `place` is null for the root. */
+  /** `location` is null for the root directory. */
   constructor(location: DiskLocation | null) {
     this.location = location;
   }
@@ -136,7 +136,7 @@ class VolatileFiles implements FileSystem {
     const created = new VolatileFile(this.#nextStagingLocation(), 0);
     fs.closeSync(fs.openSync(created.realPath, 'wx', 0o600));
     directory.entries.set(name, created);
-    // It may have been renamed into another folder, and that one synced first: then it is already there.
+    // If the file was renamed into another directory that was synced first, it is already in place.
     deferUntilSync(
       directory,
       () => created.location.directory === this.#staging && moveOnDisk(created, { directory, name }),
@@ -156,7 +156,7 @@ class VolatileFiles implements FileSystem {
     throw pathError('ENOENT', path);
   }
 
-  /** The file or folder with that name, in memory or on the disk. */
+  /** Returns the file or directory with that name, from memory or from the disk; null if there is none. */
   #find(directory: VolatileDirectory, name: string): VolatileFile | VolatileDirectory | null {
     const cached = directory.entries.get(name);
     if (cached !== undefined) return cached;
@@ -175,7 +175,7 @@ function deferUntilSync(directory: VolatileDirectory, change: () => void): void 
   directory.pendingChanges.push(change);
 }
 
-/** Moves a file or folder to its durable name. */
+/** Moves a file or directory to its durable name on disk. */
 function moveOnDisk(entry: VolatileFile | VolatileDirectory, location: DiskLocation): void {
   fs.renameSync(entry.realPath, join(location.directory.realPath, location.name));
   entry.location = location;

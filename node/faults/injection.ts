@@ -1,7 +1,4 @@
-/**
- * Fault injection: admin words with which tests and drills break a running node, and the faults in force. Anybody who reaches the port could use them, so a node
- * refuses them unless it was started with --faults.
- */
+/** Admin requests that inject faults for tests and drills. Any client could send them, so they require --faults. */
 import { isAbsolute, join, normalize } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protocol/fields.js';
@@ -13,25 +10,22 @@ import type { Environment, FileSystem } from '../world/world.js';
 import { FaultyFiles, flipBit } from './disk.js';
 import { createVolatileFiles } from './held-files.js';
 
-/** Longest delay of a link or a sync, ms. */
+/** Maximum injected delay of a network link or a disk sync. */
 const INJECTED_DELAY_MS_MAX = 600_000;
 
-/** The admin words that inject and remove faults. */
 export const FAULT_COMMANDS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'flip'] as const;
 export type FaultCommand = (typeof FAULT_COMMANDS)[number];
 
-/** True for an admin word about faults. */
 export function isFaultCommand(command: string): command is FaultCommand {
   return (FAULT_COMMANDS as readonly string[]).includes(command);
 }
 
-/** What can be broken. */
 export interface FaultTargets {
   readonly links: LinkFaultInjector;
   readonly disk: FaultyFiles;
-  /** The real disk, without the injected faults: bits are flipped there. */
+  /** The underlying file system without injected faults, on which bits are flipped. */
   readonly files: FileSystem;
-  /** The node's data folder. */
+  /** The node's data directory. */
   readonly data: string;
 }
 
@@ -40,20 +34,19 @@ type RespondCallback = (error: ConcordError | null, value: unknown) => void;
 
 const PEERS_FIELD = list(text(LIMITS.id_length_max), LIMITS.members_max);
 
-/** A folder in the data folder for files that have no durable name yet, while writes are held back. */
+/** The subdirectory of the data directory for files without a durable name, while writes are held in memory. */
 const STAGING_DIRECTORY = '.unnamed';
 
-/** The node, and which faults it may get. */
 export interface FaultOptions {
   readonly id: string;
-  /** The data folder, which exists. */
+  /** The node's data directory, which must exist. */
   readonly data: string;
   readonly members: ReadonlyMap<string, string>;
-  /** Keep writes in memory until they are synced (held-files.ts). Only possible with real files. */
+  /** If true, writes stay in memory until they are synced. Works only with the real file system. */
   readonly holdWrites: boolean;
 }
 
-/** Returns the wrapped world, and the faults that can be injected into it. */
+/** Wraps a node's environment, and returns it together with the controller that injects faults into it. */
 export function createFaultyEnvironment(
   env: Environment,
   options: FaultOptions,
@@ -71,10 +64,9 @@ export class FaultInjection {
   readonly #disk: FaultyFiles;
   readonly #files: FileSystem;
   readonly #data: string;
-  /** The operation that throws, if any. */
   #throwingOperation: DeclaredOperation | undefined;
 
-  /** For state machines: throws after the handler of the chosen operation has changed the state, as a bug might. */
+  /** State machine hook: throws after the chosen operation's handler has changed the state, as a bug might. */
   readonly afterOperation = (number: number): void => {
     if (number === this.#throwingOperation?.operation.number)
       throw new Error(`injected exception in ${this.#throwingOperation.name}`);
@@ -87,7 +79,6 @@ export class FaultInjection {
     this.#data = data;
   }
 
-  /** The faults in force. */
   activeFaults(): Fault[] {
     const rows: Fault[] = this.peerHandlers.peers().flatMap((peer) => this.#linkFaults(peer));
     if (this.#disk.isFull) rows.push(createFaultRow({ fault: 'fill' }));
@@ -97,7 +88,7 @@ export class FaultInjection {
     return rows;
   }
 
-  /** Carries out a word. Answers `{faults}`, or what was flipped. When it throws, nothing has changed. @throws ConcordError, FieldError */
+  /** Responds with `{faults}` or the flipped byte. @throws ConcordError or FieldError, before changing anything */
   runAdminRequest(command: FaultCommand, argument: FaultArgument, respond: RespondCallback): void {
     switch (command) {
       case 'partition':
@@ -177,7 +168,7 @@ export class FaultInjection {
     });
   }
 
-  /** The members that the argument names, or all other members when it names none. */
+  /** Returns the peers that the argument names, or all peers if it names none. */
   #selectPeers(argument: FaultArgument): string[] {
     const all = this.peerHandlers.peers();
     if (argument['peers'] == null) return all;

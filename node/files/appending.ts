@@ -1,7 +1,4 @@
-/**
- * Appends to a file: works out which chunks the new version has, and its hashes. As long as this node remembers the state of the old hashes, only the appended
- * bytes are read, hashed, stored and sent to other nodes.
- */
+/** Computes the file version that an append creates. With a cached hash state, only the new bytes are processed. */
 import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LruCache } from '../../protocol/maps.js';
@@ -12,31 +9,27 @@ import type { ChunkFetcher } from './fetching.js';
 import type { IncrementalHashes } from './growing.js';
 import type { ChunkData } from './pack.js';
 
-/** Files whose hash state is remembered. */
 const CACHED_FILE_HASHES_MAX = 1000;
 
-/** The version that an append makes. */
 export interface AppendResult {
   readonly root: ChunkHash;
   readonly size: number;
-  /** '' when the root is the SHA-256 of the file already. */
+  /** '' if the root is already the SHA-256 of the whole file. */
   readonly sha256: string;
   readonly hashState: string;
-  /** All chunks of the file, its index among them. */
+  /** All chunks of the file, including its index chunk. */
   readonly chunks: readonly ChunkHash[];
-  /** The chunks that are new. */
   readonly newChunks: readonly ChunkData[];
 }
 
-/** `appended` and `error` both null: the hash can be told only from all bytes of the file. */
+/** If both arguments are null, the file's hash can be computed only by reading the whole file. */
 type AppendCallback = (error: ConcordError | null, result: AppendResult | null) => void;
 
-/** The version that is appended to. */
 interface PreviousVersion {
   readonly root: ChunkHash;
   readonly size: number;
   readonly hashState: string;
-  /** `end`: bytes of the last chunk when it is not full, else 0. `full`: the hashes of the full chunks. `last`: the hash of the chunk that is not full. */
+  /** Size of the file's last chunk if that chunk is not full, otherwise 0. */
   readonly tailBytes: number;
   readonly fullChunkHashes: Buffer;
   readonly tailChunk: ChunkHash;
@@ -45,7 +38,7 @@ interface PreviousVersion {
 export class Appender {
   readonly #fetcher: ChunkFetcher;
   readonly #hashes: IncrementalHashes;
-  /** By root, the hash state over all bytes of a file of several chunks. */
+  /** The hash state over all bytes of each recently appended multi-chunk file, by root. */
   readonly #fileHashes = new LruCache<ResumableSha256>(CACHED_FILE_HASHES_MAX);
 
   constructor(fetcher: ChunkFetcher, hashes: IncrementalHashes) {
@@ -53,7 +46,7 @@ export class Appender {
     this.#hashes = hashes;
   }
 
-  /** The file with `data` appended to `version`; undefined: there is no file yet. */
+  /** Computes the version that results from appending `data`. `version` is undefined if the file does not exist yet. */
   append(version: VersionRow | undefined, data: Buffer, done: AppendCallback): void {
     this.#loadPrevious(version, (error, previous) => {
       if (previous === null) return done(error, null);
@@ -101,14 +94,14 @@ export class Appender {
       });
   }
 
-  /** Appends to the last chunk, or begins another one behind it. */
+  /** Appends to the file's last chunk, or starts a new chunk if the last one is full. */
   #extendTail({ tailChunk, tailBytes }: PreviousVersion, data: Buffer, done: (chunk: ChunkData | null) => void): void {
     const prefix = { parent: tailChunk, parentBytes: tailBytes };
     if (tailBytes === 0) done(createWholeChunk(data));
     else this.#hashes.hashAppended(prefix, data, (chunk) => done(chunk === null ? null : { chunk, data, prefix }));
   }
 
-  /** The hash over all bytes of the version that is appended to. */
+  /** Computes the hash state over all bytes of the previous version. */
   #resumeHash(
     { root, size, hashState, tailBytes, tailChunk }: PreviousVersion,
     done: (error: ConcordError | null, hash: ResumableSha256 | null) => void,
@@ -131,7 +124,7 @@ export class Appender {
     }
   }
 
-  /** The result for a file of several chunks: its last chunks are new, and so is its index. */
+  /** Builds the result for a multi-chunk file, whose last chunks and index chunk are new. */
   #buildMultiChunkResult(
     previous: PreviousVersion,
     size: number,
@@ -139,7 +132,7 @@ export class Appender {
     hash: ResumableSha256,
     [first, second]: readonly [Buffer, Buffer],
   ): AppendResult {
-    // The stored hash state covers the full chunks only.
+    // The stored hash state covers only the full chunks.
     let hashState = previous.tailBytes === 0 ? hashToString(hash.state) : previous.hashState;
     hash.add(first);
     if (previous.tailBytes + first.length === CHUNK_BYTES) hashState = hashToString(hash.state);
@@ -162,7 +155,6 @@ export class Appender {
   }
 }
 
-/** A chunk that has not grown out of another one. */
 function createWholeChunk(data: Buffer): ChunkData {
   return { chunk: hashChunk(data), data, prefix: null };
 }

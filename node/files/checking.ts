@@ -1,4 +1,4 @@
-/** Checks whether the chunks of files are here and undamaged, and fetches missing or damaged ones from other nodes. */
+/** Checks that the chunks of files are present and intact, and fetches missing or corrupt chunks from other nodes. */
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
@@ -7,33 +7,30 @@ import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { ChunkFetcher } from './fetching.js';
 import type { LocalChunks } from './own-chunks.js';
 
-/** Chunks that are checked at the same time. */
 const CONCURRENT_CHECKS_MAX = 2;
-/** Delay before looking again whether the names of the files are there, ms. */
+/** Interval between polls for the file metadata while a snapshot is replacing it. */
 const METADATA_POLL_MS = 100;
 
-/** How thorough a check is, and whether it repairs. */
 export interface ScrubOptions {
-  /** Read all bytes, instead of only seeing whether the chunk is there. */
+  /** If true, reads and verifies each chunk's bytes. Otherwise only checks that the chunk is present. */
   readonly deep: boolean;
-  /** Fetch what is missing or damaged. */
+  /** If true, fetches missing and corrupt chunks from other nodes. */
   readonly repair: boolean;
 }
 
-/** What checks have found. */
 export class ScrubFindings {
-  /** `checked`: chunks that were looked at. `bad`: those of them that were missing or damaged. `repaired`: the bad ones that were fetched. */
+  /** Chunk counts. `bad` chunks were missing or corrupt, and `repaired` counts the bad chunks that were fetched. */
   checked = 0;
   bad = 0;
   repaired = 0;
-  /** Bytes that were read here or fetched. */
+  /** Bytes read from the local disk or fetched from other nodes. */
   bytes = 0;
 }
 
 export class Scrubber {
   readonly #local: LocalChunks;
   readonly #fetcher: ChunkFetcher;
-  /** Called with a version when no node could give one of its chunks. */
+  /** Called with a version's number if no node could supply one of its chunks. */
   readonly #onVersionLost: (version: number) => void;
   readonly #timers: TimerHeap;
 
@@ -44,7 +41,7 @@ export class Scrubber {
     this.#timers = timers;
   }
 
-  /** Checks all files, one after the other, and waits while their names are being replaced. `pause` runs between chunks. */
+  /** Checks all files in order, and waits while the file metadata is being replaced. `throttle` runs between chunks. */
   scrubAll(
     metadata: () => FileService | null,
     options: ScrubOptions,
@@ -119,7 +116,7 @@ export class Scrubber {
         this.#fetcher.fetch(chunk, (error, data) => {
           if (error === null) findings.repaired++;
           findings.bytes += data?.length ?? 0;
-          // A chunk that has rotted must not count as being here.
+          // A corrupt chunk that could not be replaced must not count as present.
           if (error !== null && isCorrupt) this.#local.store.discardCorrupt(chunk);
           done(error === null);
         });
@@ -129,5 +126,5 @@ export class Scrubber {
   }
 }
 
-/** Calls `next` after a while. */
+/** Calls `next` after a delay, to limit the load that a scrub causes. */
 export type Throttle = (next: () => void) => void;

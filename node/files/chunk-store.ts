@@ -1,6 +1,6 @@
 /**
- * The chunks on the disk of this node, in packs. Chunks that arrive while a pack is being written go into the next pack. A write is answered only when the
- * bytes and the name of the pack are durable. The list of chunks is in memory.
+ * Stores this node's file chunks in packs, with an in-memory index. Chunks that arrive while a pack is being written go
+ * into the next pack. A write completes only when both the pack's bytes and its name are durable.
  */
 import type { Scheduler } from '../../protocol/env.js';
 import { fileError, forEachLimited } from '../world/done.js';
@@ -13,19 +13,15 @@ import type { Pack } from './packs.js';
 import { ChunkIndex, type ChunkLocation, type ChunkPiece } from './places.js';
 import { type ChunkRange, groupIntoRanges, readChunkRange } from './stretches.js';
 
-/**
- * Packs that are written at a time: while one waits for its sync, the next one is written. After a crash only this many of the last packs can be incomplete.
- */
+/** One pack is written while another waits for its sync. After a crash, only this many packs can be incomplete. */
 const CONCURRENT_PACK_WRITES_MAX = 2;
-/** Most chunks in one pack. */
 const PACK_CHUNKS_MAX = 4096;
-/** Delay before reading the folder again when that failed at a start, ms. */
 const LOAD_RETRY_MS = 1000;
-/** Pieces that are read at a time, for a chunk that has grown or for packs that are being merged. */
+/** Maximum concurrent reads when assembling an appended chunk from its pieces, or when merging packs. */
 const CONCURRENT_READS_MAX = 8;
 
 interface ChunkWrite extends ChunkData {
-  /** True when the chunk is only being moved out of a pack that is to be removed. */
+  /** True if the chunk is only being moved out of a pack that will be removed. */
   readonly isMoved: boolean;
   readonly callbacks: Callback[];
 }
@@ -33,25 +29,22 @@ interface ChunkWrite extends ChunkData {
 export class ChunkStore {
   readonly #files: PackFiles;
   readonly #scheduler: Pick<Scheduler, 'after' | 'defer'>;
-  /** Requests that wait until the list of chunks is loaded; null once it is. */
+  /** Requests that wait for the chunk index to load; null once it is loaded. */
   #awaitingLoad: (() => void)[] | null = [];
   readonly #index = new ChunkIndex((pack) => this.#removePack(pack));
   #lastPackNumber = 0;
-  /** Chunks that are being written or are about to be. */
   readonly #pendingWrites = new Map<ChunkHash, ChunkWrite>();
   #writeQueue: ChunkWrite[] = [];
-  /** Chunks that are to grow out of others but are not being written yet, with the callbacks that wait for them. */
+  /** Appended chunks whose write is still being prepared, with the callbacks that wait for each. */
   readonly #pendingAppends = new Map<ChunkHash, Callback[]>();
-  /** Numbers of the packs that are being written, in the order in which their writing began. */
+  /** The numbers of the packs being written, in the order in which their writes began. */
   readonly #packsInFlight = new Set<number>();
   #isFlushScheduled = false;
   #isCompacting = false;
-  /** Files that are being removed. */
   #pendingRemovals = 0;
-  /** Once closed, nothing more is begun: the folder may soon belong to another store. */
+  /** A closed store starts no new work, because its directory may soon belong to another store. */
   #isClosed = false;
   #onClosed: (() => void) | null = null;
-  /** Chunks that were read and turned out to be damaged. */
   corruptCount = 0;
 
   constructor(files: FileSystem, directory: string, scheduler: Pick<Scheduler, 'after' | 'defer'>) {
@@ -63,12 +56,12 @@ export class ChunkStore {
   #load(): void {
     loadPacks(this.#files, CONCURRENT_PACK_WRITES_MAX, (error, packs, lastPackNumber) => {
       if (error !== null && !this.#isClosed) {
-        // If the folder counted as empty, its packs would be overwritten.
+        // Retry, because treating an unreadable directory as empty would overwrite its packs.
         this.#scheduler.after(LOAD_RETRY_MS, () => this.#load());
         return;
       }
       this.#lastPackNumber = lastPackNumber;
-      // Packs come oldest first, so the newest place of a chunk counts.
+      // Packs are listed oldest first, so a chunk's newest location wins.
       for (const [number, entries] of packs) this.#index.add(number, entries);
       this.#index.deleteOrphans();
       const waiting = this.#awaitingLoad ?? [];
@@ -78,32 +71,30 @@ export class ChunkStore {
     });
   }
 
-  /** True once the list of chunks is loaded. */
+  /** True once the chunk index is loaded. */
   get isOpen(): boolean {
     return this.#awaitingLoad === null;
   }
 
-  /** Number of chunks here. */
   get chunkCount(): number {
     return this.#index.size;
   }
 
-  /** Bytes of all chunks here. */
   get totalBytes(): number {
     return this.#index.packs.liveBytes;
   }
 
-  /** Names of the chunks. The iterator stays valid while chunks come and go. */
+  /** Iterates over the hashes of the stored chunks. The iterator stays valid while chunks are added and removed. */
   hashes(): IterableIterator<ChunkHash> {
     return this.#index.hashes();
   }
 
-  /** Stores a chunk whose bytes have been checked, replacing a copy that may be there. Calls `done` when the chunk is durable. */
+  /** Stores a verified chunk, replacing any existing copy. Calls `done` when the chunk is durable. */
   write(chunk: ChunkHash, data: Buffer, done: Callback): void {
     this.#enqueueWrite({ chunk, data, prefix: null }, false, done);
   }
 
-  /** Stores a chunk that begins with bytes of another chunk and goes on with `data`. Fails with ENOENT when that other chunk is not here. */
+  /** Stores a chunk made of a parent chunk's prefix and `data`. Fails with ENOENT if the parent is missing. */
   writeAppended(chunk: ChunkHash, prefix: ChunkPrefix, data: Buffer, done: Callback): void {
     const waiting = this.#pendingAppends.get(chunk);
     if (waiting !== undefined) {
@@ -119,13 +110,13 @@ export class ChunkStore {
     this.has(prefix.parent, (hasParent) => {
       const location = this.#index.get(chunk);
       if (location?.isCorrupt === false) this.#scheduler.defer(() => finish(null));
-      // When a rotten copy of `chunk` is here, `growth.before` may itself have grown out of it.
+      // If a corrupt copy of `chunk` is stored, the parent may itself depend on that copy.
       else if (!hasParent || location !== undefined)
         this.#scheduler.defer(() => finish(missingChunkError(prefix.parent)));
       else
         this.#buildPiece(prefix, data, (piece) => {
           if (piece === null) finish(missingChunkError(prefix.parent));
-          // The whole chunk may have arrived meanwhile.
+          // The whole chunk may have arrived while the piece was being prepared.
           else if (this.#index.get(chunk) !== undefined) finish(null);
           else this.#enqueueWrite({ chunk, ...piece }, false, finish);
         });
@@ -133,8 +124,9 @@ export class ChunkStore {
   }
 
   /**
-   * The bytes to write for a chunk that grows by `data`. As in a binary counter, the piece before is merged with the new one unless it is longer: so a chunk
-   * that has grown a thousand times is still in few pieces, and few bytes are written again. null: the chunk that it begins with cannot be read.
+   * Returns the bytes to store for a chunk that grows by `data`; null if its parent cannot be read. As in a binary
+   * counter, the previous piece is merged with the new one unless it is longer. So even after 1,000 appends, a chunk
+   * has few pieces, and few bytes were rewritten.
    */
   #buildPiece(
     { parent, parentBytes }: ChunkPrefix,
@@ -150,7 +142,7 @@ export class ChunkStore {
     const pieceBytes = parentBytes - (prefix?.parentBytes ?? 0);
     if (prefix !== null && pieceBytes <= 0) this.#buildPiece({ parent: prefix.parent, parentBytes }, data, done);
     else if (parentBytes + data.length === CHUNK_BYTES)
-      // A full chunk cannot grow any more, so it is stored whole.
+      // A full chunk cannot grow further, so it is stored whole.
       this.read(parent, (_, bytes) =>
         done(bytes && { data: Buffer.concat([bytes.subarray(0, parentBytes), data]), prefix: null }),
       );
@@ -172,7 +164,7 @@ export class ChunkStore {
       const { chunk, prefix } = bytes;
       const pending = this.#pendingWrites.get(chunk);
       if (pending !== undefined) {
-        // The chunk that `same` grows out of may have rotted, so the whole chunk is written after it.
+        // The pending write depends on a parent chunk that may be corrupt, so write the whole chunk afterwards.
         if (pending.prefix !== null && prefix === null)
           pending.callbacks.push(() => this.#enqueueWrite(bytes, isMoved, done));
         else pending.callbacks.push(done);
@@ -184,7 +176,7 @@ export class ChunkStore {
       this.#index.adjustChildCount(prefix, 1);
       if (this.#isFlushScheduled) return;
       this.#isFlushScheduled = true;
-      // Chunks that arrive in one turn go into one pack.
+      // Defer the write, so that all chunks of one loop iteration go into one pack.
       this.#scheduler.defer(() => {
         this.#isFlushScheduled = false;
         this.#writePacks();
@@ -192,7 +184,7 @@ export class ChunkStore {
     });
   }
 
-  /** The bytes of a chunk, null when it is not here. Fails with the error ROT when the chunk is damaged. */
+  /** Reads a chunk; null if it is not stored on this node. Fails with the error code ROT if it is corrupt. */
   read(chunk: ChunkHash, done: Callback<Buffer | null>): void {
     this.#whenOpen(() => {
       if (this.#isClosed) {
@@ -211,7 +203,7 @@ export class ChunkStore {
       forEachLimited(pieces, CONCURRENT_READS_MAX, read, (error: FileError | null) => {
         const data = error === null && buffers.length > 1 ? Buffer.concat(buffers) : buffers[0];
         if (error === null && data !== undefined && matchesChunkHash(chunk, data)) done(null, data);
-        // A piece may have been moved to another pack meanwhile.
+        // A piece may have moved to another pack during the read.
         else if (pieces.some(({ location }) => this.#index.get(location.chunk) !== location)) this.read(chunk, done);
         else if (error !== null && error.code !== 'ENOENT') done(error, null);
         else {
@@ -223,7 +215,7 @@ export class ChunkStore {
     });
   }
 
-  /** The bytes of a chunk that are stored under its own name: all of them, or those that it has grown by. null when the chunk is not here or has rotted. */
+  /** Reads only the bytes stored under a chunk's own hash (all, or those appended); null if missing or corrupt. */
   readOwnPiece(chunk: ChunkHash, done: (bytes: ChunkData | null) => void): void {
     this.#whenOpen(() => {
       const location = this.#index.get(chunk);
@@ -233,7 +225,7 @@ export class ChunkStore {
     });
   }
 
-  /** Reads the bytes at one place; null when they cannot be read or have rotted. */
+  /** Reads the bytes at one location in a pack; null if they are unreadable or corrupt. */
   #readLocation(location: ChunkLocation, done: (data: Buffer | null) => void): void {
     this.#readPack(location.pack.number, location.offset, location.length, (error, data) =>
       done(error === null && isEntryIntact(location, data) ? data : null),
@@ -245,12 +237,12 @@ export class ChunkStore {
     else this.#files.read(pack, offset, length, done);
   };
 
-  /** True when a chunk is here or is being written. Always false before the list of chunks is loaded. */
+  /** True if a chunk is stored or being written. Always false until the chunk index is loaded. */
   isStoredOrPending(chunk: ChunkHash): boolean {
     return this.#index.get(chunk) !== undefined || this.#pendingWrites.has(chunk);
   }
 
-  /** Whether a chunk is here, durably. Its bytes are not read; but a chunk that was found to be rotten counts as missing, so that it is fetched again. */
+  /** Checks that a chunk is durable, without reading it. A chunk known to be corrupt counts as missing, for refetch. */
   has(chunk: ChunkHash, done: (has: boolean) => void): void {
     this.#whenOpen(() => {
       const waiting = this.#pendingWrites.get(chunk)?.callbacks ?? this.#pendingAppends.get(chunk);
@@ -260,15 +252,12 @@ export class ChunkStore {
     });
   }
 
-  /**
-   * Forgets a chunk; false when it is not here, or has to stay because other chunks have grown out of it. After a restart a forgotten chunk may be there again,
-   * until its pack is removed.
-   */
+  /** Drops a chunk; false if it is missing or a parent. Until its pack is deleted, a restart can bring it back. */
   remove(chunk: ChunkHash): boolean {
     return !this.#isClosed && !this.#index.hasChildren(chunk) && this.#index.delete(chunk);
   }
 
-  /** Forgets a rotten chunk for good: the other chunks are moved out of its pack. */
+  /** Permanently removes a corrupt chunk, by moving all other chunks out of its pack. */
   discardCorrupt(chunk: ChunkHash): void {
     const pack = this.#index.get(chunk)?.pack;
     if (pack === undefined || this.#isClosed) return;
@@ -277,13 +266,13 @@ export class ChunkStore {
     if (pack.liveChunks > 0) this.#evacuate([pack], () => {});
   }
 
-  /** Where the bytes of a chunk are: the file, by its name in this folder, and the offset and number of the bytes. */
+  /** Returns the name of the pack file that holds a chunk, and the offset and length of the chunk's bytes. */
   locate(chunk: ChunkHash): { readonly file: string; readonly offset: number; readonly bytes: number } | undefined {
     const location = this.#index.get(chunk);
     return location && { file: `${location.pack.number}`, offset: location.offset, bytes: location.length };
   }
 
-  /** Moves chunks out of packs whose chunks are mostly forgotten, and merges small packs. */
+  /** Moves the live chunks out of packs that are mostly garbage, and merges small packs. */
   compact(): void {
     const { sparse, mergeable } = this.#index.packs;
     this.#mergePacks([...new Set([...sparse, ...mergeable])]);
@@ -297,7 +286,7 @@ export class ChunkStore {
     });
   }
 
-  /** Lets running work end, then closes all files. Later requests fail. */
+  /** Waits for work in progress, then closes all files. Later requests fail. */
   close(done: () => void): void {
     this.#isClosed = true;
     this.#onClosed = done;
@@ -309,7 +298,7 @@ export class ChunkStore {
     else this.#awaitingLoad.push(task);
   }
 
-  // ---- writing
+  // --- writing
 
   #writePacks(): void {
     while (this.#writeQueue.length > 0 && this.#canStartPack()) {
@@ -323,7 +312,7 @@ export class ChunkStore {
       const writes = this.#writeQueue.splice(0, count);
       const number = ++this.#lastPackNumber;
       this.#packsInFlight.add(number);
-      // Moving chunks frees space in the end, so it may use the reserve of a disk that is nearly full.
+      // Moving chunks eventually frees space, so it may use the reserved space of a nearly full disk.
       const useReserve = writes.every(({ isMoved }) => isMoved);
       this.#files.create(number, writes, useReserve, (error, entries) => {
         if (error === null) this.#index.add(number, entries);
@@ -353,9 +342,7 @@ export class ChunkStore {
     });
   }
 
-  /**
-   * Writes the remaining chunks of these packs into new ones, each as full as allowed. A chunk that cannot be read stays where it is, for later checks to find.
-   */
+  /** Moves the live chunks of these packs into new, full packs. An unreadable chunk stays, for a scrub to find. */
   #evacuate(packs: readonly Pack[], done: () => void): void {
     const locations = this.#index.liveChunksIn(packs);
     const moveFrom = (from: number) => {
@@ -396,7 +383,7 @@ function missingChunkError(chunk: ChunkHash): FileError {
   return fileError('ENOENT', `chunk ${formatChunkHash(chunk)} is not stored on this node`);
 }
 
-/** The next chunks from index `from` on that fit into one pack. */
+/** Returns as many chunks as fit into one pack, starting at index `from`. */
 function takePackful<T extends PackEntry>(chunks: readonly T[], from: number): T[] {
   let bytes = 0;
   let count = 0;

@@ -1,36 +1,33 @@
-/** Names of chunks, and which chunks a file is made of. The name of a chunk is the SHA-256 of its bytes, in the form that rows of files use. */
+/** Chunk hashes and chunk indexes. A chunk's ID is its SHA-256, as the binary string that file rows use. */
 import { createHash } from 'node:crypto';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
 import { hashToBuffer } from '../services/files/rows.js';
 
 export type ChunkHash = string;
 
-/** The name in hex, for messages to people. */
 export const formatChunkHash = (chunk: ChunkHash): string => hashToBuffer(chunk).toString('hex');
 
 export function hashChunk(data: Buffer): ChunkHash {
   return createHash('sha256').update(data).digest('binary');
 }
 
-/** True when `data` are the bytes of that chunk. */
 export function matchesChunkHash(chunk: ChunkHash, data: Buffer): boolean {
   return hashChunk(data) === chunk;
 }
 
-/** Bytes of every chunk of a file except the last one. */
+/** The size of every chunk of a file except the last. */
 export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
-/** True when the root of a file of that size is an index of its chunks. */
+/** True if a file of this size has several chunks, so that its root is an index of them. */
 export function hasIndex(size: number): boolean {
   return size > CHUNK_BYTES;
 }
 
-/** The chunks that an index names, each once; null when it cannot be the index of a file of that size. */
+/** Returns the distinct chunks that an index lists; null if its length is wrong for a file of `size` bytes. */
 export function parseChunkIndex(index: Buffer, size: number): ChunkHash[] | null {
   return index.length === Math.ceil(size / CHUNK_BYTES) * HASH_BYTES ? splitChunkHashes(index) : null;
 }
 
-/** The names in a list of hashes, each once. */
 export function splitChunkHashes(list: Buffer): ChunkHash[] {
   const hashes = new Set<ChunkHash>();
   for (let offset = 0; offset < list.length; offset += HASH_BYTES)

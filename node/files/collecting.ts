@@ -1,7 +1,7 @@
 /**
- * Removes chunks that no file has. A round first notes the chunks of every version, oldest first; versions made meanwhile have greater numbers, so they are
- * noted too. A version made after that consists of noted chunks, or of chunks that were sent a short time ago: those are kept anyway, provided the round ends
- * in time.
+ * Mark-and-sweep garbage collection of chunks that no file references. Marking goes through the versions oldest first,
+ * so it includes versions created while it runs. A version created after marking has only marked or recently uploaded
+ * chunks, and the grace period protects the latter if the collection ends in time.
  */
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
@@ -12,32 +12,31 @@ import type { LocalChunks } from './own-chunks.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
 import type { GracePeriods } from './touched.js';
 
-/** Versions that are noted in one turn, and chunks that are checked in one turn. */
+/** Maximum versions marked per loop iteration. `SWEEP_BATCH_MAX` limits the chunks swept per iteration. */
 const MARK_BATCH_MAX = 1000;
 const SWEEP_BATCH_MAX = 2000;
-/** Filter bits for each chunk. One unneeded chunk in 400 is taken for a needed one; in the next round it is another one. */
+/** Bloom filter bits per chunk. One garbage chunk in 400 is a false positive, a different one in each collection. */
 const FILTER_BITS_PER_CHUNK = 16;
 const FILTER_BITS_MIN = 1 << 16;
 const FILTER_BITS_MAX = 2 ** 28;
 
 export interface GarbageCollectorHost {
   metadata(): FileService | null;
-  /** Cluster time as of the last entry that was applied here, ms. */
+  /** Cluster time in ms, as of the last entry that this node applied. */
   clusterTime(): number;
   defer(task: () => void): void;
 }
 
 export class GarbageCollector {
-  /** Chunks that were removed since the start. */
   removedCount = 0;
   readonly #host: GarbageCollectorHost;
   readonly #local: LocalChunks;
   readonly #gracePeriods: GracePeriods;
-  /** Longest duration of a round, in cluster time, ms: a file that is put meanwhile may have chunks whose time to stay ends soon after. */
+  /** Time limit of a collection in cluster time: the grace period of a newly committed file's chunks may end soon. */
   readonly #duration_ms_max: number;
   #runCount = 0;
 
-  /** `keep_ms`: how long a chunk stays after it was touched. A file has to be put within half of that. */
+  /** `keep_ms` is a chunk's grace period after its last use. A file must be committed within half of it. */
   constructor(host: GarbageCollectorHost, local: LocalChunks, gracePeriods: GracePeriods, keep_ms: number) {
     this.#host = host;
     this.#local = local;
@@ -45,10 +44,7 @@ export class GarbageCollector {
     this.#duration_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
   }
 
-  /**
-   * Removes the chunks that nobody needs. `done` gets the number of chunks that no file has, including those that still have to stay for a while; null when not
-   * all chunks could be checked, for example because the index of a file is missing here.
-   */
+  /** `done` receives the number of unreferenced chunks, deleted or not; null if the collection was incomplete. */
   collect(done: (garbageCount: number | null) => void): void {
     const deadline = this.#host.clusterTime() + this.#duration_ms_max;
     this.#mark((marked) => {
@@ -57,7 +53,7 @@ export class GarbageCollector {
     });
   }
 
-  /** Notes the chunks of all versions; null when an index cannot be read. */
+  /** Marks the chunks of all file versions. `done` receives null if an index chunk cannot be read. */
   #mark(done: (marked: BloomFilter | null) => void): void {
     const chunkCount = this.#host.metadata()?.totalChunks ?? 0;
     const bits = 2 ** Math.ceil(Math.log2(Math.max(FILTER_BITS_MIN, chunkCount * FILTER_BITS_PER_CHUNK)));
@@ -96,16 +92,16 @@ export class GarbageCollector {
     this.#local.read(root, (index) => {
       const chunks = index && parseChunkIndex(index, size);
       for (const chunk of chunks ?? []) marked.add(chunk);
-      // An unreadable index does not matter if its version was forgotten meanwhile.
+      // An unreadable index chunk does not matter if its version was removed during the read.
       done(chunks === null && this.#host.metadata()?.findVersion(number) !== undefined ? 'no index' : null);
     });
   }
 
-  /** Removes chunks that were not noted, some in each turn. Gives up at the cluster time `until`. */
+  /** Removes unmarked chunks, a batch per loop iteration. Aborts at the cluster time `deadline`. */
   #sweep(marked: BloomFilter, deadline: number, done: (garbageCount: number | null) => void): void {
     const { store } = this.#local;
     const hashes = store.hashes();
-    // Only chunks that were here at the beginning are looked at: newer ones are needed.
+    // Sweep only the chunks that existed at the start, because newer chunks are in use.
     let remaining = store.chunkCount;
     let garbageCount = 0;
     const runBatch = () => {

@@ -1,17 +1,17 @@
-/** Remembers which nodes said lately that they have which chunks. So nodes need not be asked again about most chunks that a client has just sent. */
+/** Caches which nodes recently confirmed which chunks, so that they need not be queried again after an upload. */
 import { deleteOldest, getOrInsert } from '../../protocol/maps.js';
 import type { ChunkHash } from './chunks.js';
 
-/** Chunks that are remembered: enough for some files, however large. */
+/** Maximum number of tracked chunks: enough for several files of any size. */
 const TRACKED_CHUNKS_MAX = 20_000;
 
 export class ChunkHolders {
-  /** How long a node's answer counts, in cluster time, ms. */
+  /** How long a node's confirmation of a chunk is trusted, in cluster time. */
   readonly #validity_ms: number;
-  /** By chunk, oldest first: for each node, the cluster time since which it is sure to have the chunk. */
+  /** For each chunk (oldest first) and node, the cluster time at which the node confirmed the chunk. */
   readonly #confirmations = new Map<ChunkHash, Map<string, number>>();
 
-  /** `keep_ms`: how long a node keeps a chunk that it said it has. A file has to be put within half of that, so nodes are asked again before. */
+  /** `keep_ms` is a chunk's grace period. A file must be committed in half of it, so confirmations expire sooner. */
   constructor(keep_ms: number) {
     this.#validity_ms = keep_ms / 6;
   }
@@ -21,18 +21,18 @@ export class ChunkHolders {
     if (this.#confirmations.size > TRACKED_CHUNKS_MAX) deleteOldest(this.#confirmations);
   }
 
-  /** The cluster time from which on answers still count: about older ones the node has to be asked again. */
+  /** Returns the earliest cluster time whose confirmations are still trusted. Older ones must be renewed. */
   validFrom(now: number): number {
     return now - this.#validity_ms;
   }
 
-  /** The cluster time since which the node has the chunk; undefined when that is not known or was before `from`. */
+  /** Returns the cluster time at which the node confirmed the chunk; undefined if unknown or before `from`. */
   confirmedAt(chunk: ChunkHash, node: string, from: number): number | undefined {
     const time = this.#confirmations.get(chunk)?.get(node);
     return time !== undefined && time >= from ? time : undefined;
   }
 
-  /** Forgets what a node has: it may have been restarted without its chunks. */
+  /** Drops a node's confirmations, because the node may have restarted without its chunks. */
   dropNode(node: string): void {
     for (const nodes of this.#confirmations.values()) nodes.delete(node);
   }

@@ -1,4 +1,4 @@
-/** Fetches chunks that are missing or have rotted here from another node, stores them, and hands them to the callers that asked. */
+/** Fetches missing or corrupt chunks from other nodes, stores them locally, and passes them to the waiting callers. */
 import { ConcordError } from '../../protocol/errors.js';
 import { hashToBuffer, hashToString } from '../services/files/rows.js';
 import { type ChunkHash, formatChunkHash, matchesChunkHash } from './chunks.js';
@@ -7,18 +7,15 @@ import type { PeerChunks } from './others.js';
 import type { LocalChunks } from './own-chunks.js';
 import type { ChunkData } from './pack.js';
 
-/** Gets a chunk that was fetched, or the reason why it could not be. */
 export type ChunkCallback = (error: ConcordError | null, data: Buffer | null) => void;
 
 export class ChunkFetcher {
-  /** Chunks fetched from other nodes, and their bytes. */
   fetchedChunks = 0;
   fetchedBytes = 0;
   readonly #local: LocalChunks;
   readonly #peers: PeerChunks;
-  /** Nodes that may have chunks. */
+  /** Returns the nodes that may have chunks. */
   readonly #members: () => readonly string[];
-  /** Chunks that are being fetched, with the requests that wait for them. */
   readonly #inFlight = new Map<ChunkHash, ChunkCallback[]>();
   readonly #hashes: IncrementalHashes;
 
@@ -29,7 +26,7 @@ export class ChunkFetcher {
     this.#members = members;
   }
 
-  /** The bytes of a chunk, from this node or another one. */
+  /** Reads a chunk from the local store, or fetches it from another node. */
   read(chunk: ChunkHash, done: ChunkCallback): void {
     this.#local.read(chunk, (data) => {
       if (data === null) this.fetch(chunk, done);
@@ -37,7 +34,7 @@ export class ChunkFetcher {
     });
   }
 
-  /** Fetches a chunk from another node. `done` is called when the chunk is durable here, or cannot be stored. */
+  /** Fetches a chunk from another node. Calls `done` once the chunk is durable locally, or on failure. */
   fetch(chunk: ChunkHash, done: ChunkCallback): void {
     const waiting = this.#inFlight.get(chunk);
     if (waiting !== undefined) {
@@ -48,7 +45,7 @@ export class ChunkFetcher {
     this.#fetchFromAny(chunk, this.#sourcesFor(chunk));
   }
 
-  /** Fetches a chunk that nobody is waiting to read. When it has grown out of a chunk that is here, only the new bytes travel. */
+  /** Fetches a chunk that no reader is waiting for. For an appended chunk, only the new bytes are transferred. */
   fetchIncrementally(chunk: ChunkHash, done: (error: ConcordError | null) => void): void {
     const [node] = this.#sourcesFor(chunk);
     const fetchWhole = () => this.fetch(chunk, done);
@@ -81,7 +78,7 @@ export class ChunkFetcher {
     this.#local.write(bytes, done);
   }
 
-  /** The bytes that a node has on its disk under the name of a chunk. */
+  /** Fetches only the bytes that a node stores under the chunk's own hash. */
   #fetchPiece(node: string, chunk: ChunkHash, done: (bytes: ChunkData | null) => void): void {
     const createRequest = (correlation: number) =>
       ({ kind: 'chunk_piece', correlation, hash: hashToBuffer(chunk) }) as const;
@@ -97,7 +94,7 @@ export class ChunkFetcher {
     });
   }
 
-  /** Nodes that can be asked for a chunk. Which one comes first depends on the chunk, to spread the load. */
+  /** Returns the connected nodes to request a chunk from. The order depends on the chunk, to balance the load. */
   #sourcesFor(chunk: ChunkHash): string[] {
     const connected = this.#members().filter((node) => this.#peers.isUp(node));
     const first = chunk.charCodeAt(0) % Math.max(1, connected.length);
@@ -123,7 +120,7 @@ export class ChunkFetcher {
       }
       this.fetchedChunks++;
       this.fetchedBytes += value.length;
-      // Callers get the chunk even when it could not be stored here.
+      // Callers receive the chunk even if it could not be stored locally.
       this.#local.write({ chunk, data: value, prefix: null }, (writeError) => this.#finish(chunk, writeError, value));
     });
   }

@@ -1,20 +1,18 @@
-/** Names of chunks that grow. As long as a node remembers the hash state of a chunk, it only hashes the added bytes to name the next one. */
+/** Hashes appended chunks. While the parent chunk's hash state is cached, only the appended bytes are hashed. */
 import { createHash, type Hash } from 'node:crypto';
 import { LruCache } from '../../protocol/maps.js';
 import type { ChunkHash } from './chunks.js';
 import type { ChunkPrefix } from './pack.js';
 
-/** Chunks whose hash state is remembered. */
 const CACHED_STATES_MAX = 1000;
 
-/** A hash over all bytes of a chunk. */
 interface ChunkHashState {
   readonly hash: Hash;
   readonly length: number;
 }
 
 export class IncrementalHashes {
-  /** Reads the bytes of a chunk; null when they cannot be had. */
+  /** Reads a chunk's bytes; null if they are unavailable. */
   readonly #readChunk: (chunk: ChunkHash, done: (data: Buffer | null) => void) => void;
   readonly #states = new LruCache<ChunkHashState>(CACHED_STATES_MAX);
 
@@ -22,7 +20,7 @@ export class IncrementalHashes {
     this.#readChunk = readChunk;
   }
 
-  /** The name of the chunk that begins with `kept` bytes of `before` and goes on with `data`; null when `before` cannot be read or is shorter than that. */
+  /** Hashes a parent chunk's prefix followed by `data`. The result is null if the parent is unreadable or too short. */
   hashAppended({ parent, parentBytes }: ChunkPrefix, data: Buffer, done: (chunk: ChunkHash | null) => void): void {
     const state = this.#states.get(parent);
     if (state?.length === parentBytes) {

@@ -1,10 +1,7 @@
-/**
- * A set of chunks in little memory (a Bloom filter). It never denies a chunk that was added, but affirms a few that were not. So a caller that removes what is
- * not in the set keeps a little too much, and never too little.
- */
+/** A Bloom filter of chunks. It has no false negatives, so deleting the chunks that it lacks is always safe. */
 import type { ChunkHash } from './chunks.js';
 
-/** Bits set for each chunk. Each position is taken from 4 bytes of its name, which are as good as random. */
+/** Bits set per chunk. Each bit position comes from 4 bytes of the chunk's hash, which are effectively random. */
 const PROBE_COUNT = 4;
 const PROBE_BYTES = 4;
 const PROBES_PER_HASH = 8;
@@ -13,17 +10,17 @@ const WORD_BYTES = 4;
 export class BloomFilter {
   readonly #bits: Uint32Array;
   readonly #mask: number;
-  /** Which bytes of a name are used: another choice has other false positives. */
+  /** Selects which bytes of a hash are used. Each seed has different false positives. */
   readonly #seed: number;
 
-  /** `bits`: size of the filter, a power of 2. With 8 bits for each chunk, one other chunk in 40 is a false positive. */
+  /** `bits` is the filter's size, a power of 2. With 8 bits per chunk, the false positive rate is 1 in 40. */
   constructor(bits: number, seed = 0) {
     this.#bits = new Uint32Array(bits / 32);
     this.#mask = bits - 1;
     this.#seed = seed;
   }
 
-  /** The words that are not zero, each as its index and its 32 bits. */
+  /** The filter's non-zero 32-bit words, each preceded by its index. */
   get serialized(): Buffer {
     const serialized = Buffer.alloc(
       2 * WORD_BYTES * this.#bits.reduce((count, word) => (word === 0 ? count : count + 1), 0),
@@ -34,7 +31,7 @@ export class BloomFilter {
     return serialized;
   }
 
-  /** Adds the chunks of a saved filter of the same size and `from`. */
+  /** Adds the chunks of a serialized filter that has the same size and seed. */
   merge(serialized: Buffer): void {
     for (let offset = 0; offset + 2 * WORD_BYTES <= serialized.length; offset += 2 * WORD_BYTES) {
       const i = serialized.readUInt32BE(offset);

@@ -1,7 +1,4 @@
-/**
- * Loads the list of chunks at a start, from the heads of the packs. After a crash the last packs may be incomplete: those are read whole, and only their
- * undamaged chunks are kept.
- */
+/** Loads the chunk index from the pack headers. The last packs are fully verified, as a crash can truncate them. */
 import { forEachLimited } from '../world/done.js';
 import type { Callback, FileError } from '../world/world.js';
 import {
@@ -15,15 +12,13 @@ import {
 } from './pack.js';
 import type { PackFiles } from './pack-files.js';
 
-/** Packs that are opened at a time. */
 const CONCURRENT_LOADS_MAX = 4;
-/** Chunks of a pack that are read at a time. Each answer waits for a turn of a node that is busy with its log. */
+/** Concurrent chunk reads per pack. Each read waits for a loop iteration of a node that is busy replaying its log. */
 const CONCURRENT_READS_MAX = 32;
 
-/** The chunks in each pack, by the number of the pack. */
 export type EntriesByPack = ReadonlyMap<number, readonly PackEntry[]>;
 
-/** `unsure`: how many of the last packs may be incomplete. `done` gets the packs, oldest first, and the greatest pack number found. */
+/** The last `uncertain` packs may be incomplete. `done` receives all packs, oldest first, and the highest number. */
 export function loadPacks(
   files: PackFiles,
   uncertain: number,
@@ -39,13 +34,13 @@ export function loadPacks(
         next(null);
       });
     forEachLimited(numbers, CONCURRENT_LOADS_MAX, load, () =>
-      // If the last process was killed, files that it made or removed may not be durable yet, although they are seen here as it left them.
+      // If the previous process was killed, its file creations and removals are visible but may not be durable yet.
       files.syncDirectory(() => done(null, new Map([...entriesByPack].sort(([a], [b]) => a - b)), numbers.at(-1) ?? 0)),
     );
   });
 }
 
-/** The chunks in a pack; null when there are none, or when the pack cannot be read now: the next start may succeed. A pack with a rotten head is set aside. */
+/** Lists a pack's chunks; null if it has none or is unreadable for now. Quarantines a pack with a corrupt header. */
 function loadPack(
   files: PackFiles,
   number: number,
@@ -67,7 +62,7 @@ function loadPack(
       else if (isComplete) done(entries);
       else
         readIntactChunks(files, number, entries, (intact) => {
-          // The bytes that a killed process wrote can be read, but may not be durable yet.
+          // Bytes that a killed process wrote are readable, but may not be durable yet.
           if (intact === null) done(null);
           else if (intact.length === entries.length) files.sync(number, (error) => done(error ? null : entries));
           else if (intact.length === 0) onCorrupt();
@@ -77,7 +72,7 @@ function loadPack(
   });
 }
 
-/** The undamaged chunks of a pack; null when they cannot be read now. */
+/** Reads the intact chunks of a pack; null if the pack is unreadable for now. */
 function readIntactChunks(
   files: PackFiles,
   number: number,

@@ -1,4 +1,4 @@
-/** The bytes of files on this node: serves requests of clients and other nodes, and sees by itself to it that this node has every chunk that it should. */
+/** This node's file contents: serves chunk requests from clients and peers, and fetches the chunks that it lacks. */
 import { CallbackTimer } from '../../protocol/alarms.js';
 import { decode } from '../../protocol/codec.js';
 import type { Env } from '../../protocol/env.js';
@@ -29,59 +29,50 @@ import { AppendQueue } from './turns.js';
 import { VersionSync, type VersionSyncHost } from './upkeep.js';
 import { FileAdmin } from './words.js';
 
-/** Removed versions whose chunks are still to be touched. The chunks of any further ones stay for a shorter time. */
+/** Maximum removed versions queued for a new grace period. The chunks of further versions are deleted sooner. */
 const REMOVED_VERSIONS_MAX = 10_000;
 
 const INCOMING_BYTES_MAX = FILE_SERVICE.limits.taking_bytes_max.value;
 
-/** The folder of the chunks, and how long chunks stay. */
 interface NodeFilesOptions extends FileSettings {
   readonly directory: string;
-  /** Names of the starts that the data folder knows, the current one last. */
+  /** The boot IDs recorded in the data directory, the current one last. */
   readonly bootIds: readonly string[];
 }
 
-/** What the files of a node need from the node. */
 export interface NodeFilesHost
   extends ChunkReplicatorHost,
     VersionSyncHost,
     Omit<LocalChunksHost, 'onChunkArrived'>,
     Pick<PeerChunksHost, 'nodes' | 'isPartitioned'> {
-  /** All members, including those that were told to leave: they may have chunks that the others lack. */
+  /** All members, including those that are leaving, because they may have chunks that the others lack. */
   allMembers(): readonly string[];
-  /** True when this node knows of a leader of `c`. */
+  /** True if this node knows of a leader of the coordination group. */
   hasLeader(): boolean;
 }
 
-/** Messages about chunks. */
 export type ChunkRequest = Extract<Message, { kind: `chunk${string}` | 'file_append' }>;
 
 export class NodeFiles {
   readonly #host: NodeFilesHost;
   readonly #peers: PeerChunks;
-  /** For simulators and tests. */
+  /** Public for the simulator and tests. */
   readonly store: ChunkStore;
   readonly #local: LocalChunks;
   readonly #fetcher: ChunkFetcher;
   readonly #replicator: ChunkReplicator;
   readonly #hashes: IncrementalHashes;
   readonly #appender: Appender;
-  /** Lets clients that append to the same file take turns. */
   readonly #appendQueue: AppendQueue;
   readonly #versionSync: VersionSync;
   readonly #scrubber: Scrubber;
   readonly #collector: GarbageCollector;
   readonly #maintenance: MaintenanceScheduler;
-  /** Removed versions whose chunks may still be read for a while. */
+  /** Removed file versions whose chunks still need a new grace period, because clients may be reading them. */
   readonly #removedVersions: VersionRow[] = [];
-  /**
-   * Bytes that are being written. Those that also go to other nodes are counted apart: they wait for nodes that may in turn wait for this one, so they must
-   * never keep the rest out.
-   */
+  /** Bytes being written, by kind. Replicated writes wait for peers, so a shared limit could cause a deadlock. */
   readonly #incomingBytes = { here: 0, spread: 0 };
-  /** Saves the touched chunks for the next start. */
   readonly #saveGracePeriods: (done: () => void) => void;
-  /** The admin words about files. */
   readonly admin: FileAdmin;
 
   constructor(
@@ -127,13 +118,13 @@ export class NodeFiles {
         until: host.clusterTime(),
         buckets: gracePeriods.buckets,
       };
-      // Nothing can be saved before the first turn, nor while chunks of removed versions are still being touched.
+      // Grace periods cannot be saved before maintenance has started, or while removed versions are still queued.
       if (bootId === '' || !this.#maintenance.isStarted || this.#removedVersions.length > 0) done();
       else saveGracePeriods(env.files, directory, bootId, saved, done);
     };
   }
 
-  /** Called once a turn while this node knows a leader of `c`. */
+  /** Called once per loop iteration while this node knows of a leader of the coordination group. */
   poll(): void {
     this.#peers.start();
     this.#maintenance.start();
@@ -142,8 +133,8 @@ export class NodeFiles {
   }
 
   /**
-   * Checks before proposal that the chunks which a command names exist, because the log cannot know. The command must be
-   * valid. Returns false if there is nothing to wait for: the only chunk is here, or the command names no chunks.
+   * Checks that the chunks named by a valid command exist before it is proposed, since the state machine cannot.
+   * Returns false if there is nothing to wait for: the only chunk is local, or the command names no chunks.
    */
   verifyChunksExist({ operation, body }: Envelope, done: (error: ConcordError | null) => void): boolean {
     const declared = findOperation(operation)?.operation;
@@ -168,7 +159,7 @@ export class NodeFiles {
     return true;
   }
 
-  /** A version was removed. Clients that are reading it may go on for a while. */
+  /** Starts a grace period for a removed version's chunks, so that clients can finish reading it. */
   onVersionRemoved(version: VersionRow): void {
     this.#maintenance.markGarbagePossible();
     if (this.#removedVersions.length === REMOVED_VERSIONS_MAX) return;
@@ -186,13 +177,13 @@ export class NodeFiles {
     });
   }
 
-  /** Closes at once, except for writes under way. */
+  /** Closes immediately, except that writes in progress are completed. */
   close(done: () => void): void {
     this.#peers.halt();
     this.#saveGracePeriods(() => this.store.close(done));
   }
 
-  /** Counts since the start of this process, and the number of missing versions. */
+  /** Counters since this process started, and the current number of file versions with missing chunks. */
   get counts() {
     const { fetchedChunks: fetched, fetchedBytes: fetched_bytes } = this.#fetcher;
     const { removedCount } = this.#collector;
@@ -205,12 +196,11 @@ export class NodeFiles {
     };
   }
 
-  /** True once it is known which chunks are here. */
   get isOpen(): boolean {
     return this.store.isOpen;
   }
 
-  /** Serves a request of a client, or of another node, which acts as one. */
+  /** Serves a chunk request from a client, or from another node acting as a client. */
   serve(client: Client, message: ChunkRequest): void {
     const { correlation } = message;
     const traced = client.traceOf(correlation);
@@ -292,7 +282,7 @@ export class NodeFiles {
     );
   }
 
-  /** Runs `task` with bytes that arrived, unless too many bytes are being written already. */
+  /** Runs `task` for incoming data, or rejects the request if too many bytes are already being written. */
   #admitData(
     data: Buffer,
     kind: 'here' | 'spread',
@@ -317,7 +307,7 @@ export class NodeFiles {
     });
   }
 
-  /** The bytes of a chunk, from this node or another one. */
+  /** Reads a chunk from the local store, or fetches it from another node. */
   readChunk(hash: Buffer, done: ChunkCallback): void {
     this.#fetcher.read(hashToString(hash), done);
   }
@@ -344,7 +334,7 @@ export class NodeFiles {
     );
   }
 
-  /** `isCancelled`: the client has lost its permission, so the next writer must not wait for its commit. */
+  /** `isCancelled` is true if the client has lost its permission. The next writer must then not await its commit. */
   #serveAppend(
     message: MessageOf<'file_append'>,
     respond: RespondCallback,
@@ -357,7 +347,7 @@ export class NodeFiles {
       const version = metadata?.newest(path);
       const isTooBig = (version?.size ?? 0) + data.length > FILE_SERVICE.limits.file_bytes_max.value;
       const finishAppend = (error: ConcordError | null, value?: unknown) => {
-        // A client that hears of the conflict in time appends its bytes to the version that won.
+        // The next writer waits for this version's commit only if this client gets a result in time.
         this.#appendQueue.release(
           path,
           isFinished() || error !== null || value === null ? null : (version?.number ?? 0),
@@ -398,14 +388,14 @@ export class NodeFiles {
     );
   }
 
-  /** Runs a task that brings bytes to enough nodes, and fails at its deadline. */
+  /** Runs a task that replicates chunks to enough nodes, and fails the request at its deadline. */
   #runWithDeadline(
     deadline_ms: number,
     respond: RespondCallback,
     reject: RejectCallback,
     task: (task: DeadlineTask) => void,
   ): void {
-    // Without a leader, the cluster time as known here may be long past.
+    // Without a leader, this node's cluster time may be far out of date.
     if (!this.#host.hasLeader()) {
       reject(new ConcordError('NO_LEADER', `${this.#host.self} cannot store the file because it knows of no leader`));
       return;
@@ -425,13 +415,13 @@ export class NodeFiles {
     task({ finish, isFinished: () => isFinished });
   }
 
-  /** The chunks of a version, as far as this node can tell. */
+  /** Lists the chunks of a file version, using only the locally stored index chunk. */
   #listLocalChunks({ root, size }: VersionRow, done: (chunks: readonly ChunkHash[]) => void): void {
     if (!hasIndex(size)) done(size === 0 ? [] : [root]);
     else this.#local.read(root, (index) => done([root, ...((index && parseChunkIndex(index, size)) ?? [])]));
   }
 
-  /** All chunks of a file, its index among them. */
+  /** Lists all chunks of a file, including its index chunk, which is fetched if necessary. */
   #listChunks(root: ChunkHash, size: number, done: (error: ConcordError | null, chunks: ChunkHash[]) => void): void {
     if (size === 0) done(null, []);
     else if (!hasIndex(size)) done(null, [root]);
@@ -455,7 +445,7 @@ export class NodeFiles {
 
 type FinishCallback = (error: ConcordError | null, value?: unknown) => void;
 
-/** The deadline of a task: the first call of `end` counts. */
+/** A task with a deadline. Only the first call of `finish` has an effect. */
 interface DeadlineTask {
   readonly finish: FinishCallback;
   readonly isFinished: () => boolean;

@@ -1,7 +1,4 @@
-/**
- * Reads chunks from other nodes and writes chunks to them. This node connects to them as a client, on links of its own, so that no heartbeat waits behind these
- * bytes.
- */
+/** Reads and writes chunks on other nodes, over separate client connections so that chunks never delay heartbeats. */
 import type { TimerHeap } from '../../protocol/alarms.js';
 import type { Link } from '../../protocol/client/links/link.js';
 import type { LinkPool, LinksWatcher } from '../../protocol/client/links/links.js';
@@ -14,16 +11,13 @@ import { FILE_CLIENT_PREFIX } from '../../protocol/services/files.js';
 import { hashToBuffer } from '../services/files/rows.js';
 import type { ChunkData } from './pack.js';
 
-/** Most bytes of chunks on their way to one node, and most that wait for it. A node that is slower gets the other chunks later, when it asks for them. */
+/** Limits on the chunk bytes in flight to one node and queued for it. A slow node fetches the other chunks later. */
 const IN_FLIGHT_BYTES_MAX = 8 << 20;
 const QUEUED_BYTES_MAX = 32 << 20;
-/** Longest wait for the answer of a node, ms. */
 const RESPONSE_TIMEOUT_MS = 10_000;
 
-/** Gets the answer of a node, or the reason why there is none. */
 export type PeerResponseCallback = (error: ConcordError | null, value: unknown) => void;
 
-/** The chunks that go to one node. */
 interface PeerSendQueue {
   in_flight_bytes: number;
   queued_bytes: number;
@@ -32,13 +26,11 @@ interface PeerSendQueue {
 
 export interface PeerChunksHost {
   readonly self: string;
-  /** Addresses of the cluster. */
+  /** The addresses through which this node connects to the cluster. */
   nodes(): readonly string[];
-  /** True while an injected fault cuts this node off from `node`. */
+  /** True while an injected fault partitions this node from `node`. */
   isPartitioned(node: string): boolean;
-  /** Called when a node has become reachable or unreachable. */
   onReachabilityChanged(): void;
-  /** Called when the connection to a node was lost. */
   onConnectionLost(node: string): void;
 }
 
@@ -58,7 +50,7 @@ export class PeerChunks implements LinksWatcher {
     this.links.watch(this);
   }
 
-  /** Connects to the other nodes. */
+  /** Connects to the other nodes. Repeated calls have no effect. */
   start(): void {
     if (this.#isStarted) return;
     this.#isStarted = true;
@@ -73,7 +65,7 @@ export class PeerChunks implements LinksWatcher {
     return node !== this.#host.self && this.links.get(node) !== undefined && !this.#host.isPartitioned(node);
   }
 
-  /** Asks a node. `done` is never called within the call itself. */
+  /** Sends a request to a node. `done` is never called synchronously. */
   request(
     node: string,
     buildMessage: (correlation: number, deadline_ms: number) => Message,
@@ -99,7 +91,7 @@ export class PeerChunks implements LinksWatcher {
     );
   }
 
-  /** Writes a chunk to a node. The answer is the cluster time since which the node has it. */
+  /** Writes a chunk to a node. The response is the cluster time from which the node retains the chunk. */
   write(node: string, { chunk, data, prefix }: ChunkData, done: PeerResponseCallback): void {
     const queue = getOrInsert(this.#sendQueues, node, () => ({ in_flight_bytes: 0, queued_bytes: 0, queued: [] }));
     const bytes = data.length;

@@ -1,7 +1,4 @@
-/**
- * The chunks of this node as others ask for them. Every chunk that is written, asked about or read stays for a while, because a file with it may be about to be
- * put.
- */
+/** This node's chunks. Each write, query or read restarts a chunk's grace period, because its file may commit soon. */
 import { ConcordError } from '../../protocol/errors.js';
 import { type FileError, isOutOfSpace } from '../world/world.js';
 import type { ChunkStore } from './chunk-store.js';
@@ -10,18 +7,18 @@ import type { ChunkData } from './pack.js';
 
 export interface LocalChunksHost {
   readonly self: string;
-  /** Cluster time as of the last entry that was applied here, ms. */
+  /** Cluster time in ms, as of the last entry that this node applied. */
   clusterTime(): number;
-  /** True when the disk is nearly full: the rest of it is for the log. */
+  /** True if the disk is nearly full. The remaining space is reserved for the Raft log. */
   isLowOnSpace(): boolean;
-  /** Called when a chunk arrives, whether a file has it or not. */
+  /** Called when a chunk arrives, whether or not a file references it. */
   onChunkArrived(): void;
 }
 
 export class LocalChunks {
   readonly store: ChunkStore;
   readonly #host: LocalChunksHost;
-  /** Makes a chunk stay for a while from now on. */
+  /** Restarts a chunk's grace period, during which it is not garbage collected. */
   readonly touch: (chunk: ChunkHash) => void;
 
   constructor(store: ChunkStore, host: LocalChunksHost, touch: (chunk: ChunkHash) => void) {
@@ -30,17 +27,14 @@ export class LocalChunks {
     this.touch = touch;
   }
 
-  /**
-   * Stores a chunk whose bytes have been checked. `done` gets the cluster time since which the chunk is sure to stay. Fails with NO_COPY when the chunk that it
-   * has grown out of is not here.
-   */
+  /** Stores a verified chunk. `done` receives the start of its grace period. Fails with NO_COPY without its parent. */
   write({ chunk, data, prefix }: ChunkData, done: (error: ConcordError | null, time: number) => void): void {
     const { self } = this.#host;
     if (this.#host.isLowOnSpace()) {
       done(new ConcordError('NO_SPACE', `the disk of ${self} is nearly full`), 0);
       return;
     }
-    // Touch the chunk first: from here on it is not removed.
+    // Start the grace period before writing, so that the chunk cannot be garbage collected.
     this.touch(chunk);
     this.#host.onChunkArrived();
     const time = this.#host.clusterTime();
@@ -53,7 +47,7 @@ export class LocalChunks {
     else this.store.writeAppended(chunk, prefix, data, onWritten);
   }
 
-  /** Which of the chunks are here, and the cluster time since which those are sure to stay. */
+  /** Reports which of the chunks are stored locally, and the cluster time at which their grace period starts. */
   checkPresence(chunks: readonly ChunkHash[], done: (time: number, present: boolean[]) => void): void {
     const time = this.#host.clusterTime();
     const present = chunks.map(() => false);
@@ -68,13 +62,13 @@ export class LocalChunks {
     }
   }
 
-  /** The bytes of a chunk; null when it cannot be read here, maybe because it has rotted. */
+  /** Reads a local chunk; null if it is missing, unreadable or corrupt. */
   read(chunk: ChunkHash, done: (data: Buffer | null, isCorrupt: boolean) => void): void {
     this.touch(chunk);
     this.store.read(chunk, (error, data) => done(error ? null : data, error?.code === 'ROT'));
   }
 
-  /** The bytes that are stored under the name of a chunk: all of them, or those that it has grown by. */
+  /** Reads only the bytes stored under a chunk's own hash: the whole chunk, or its appended bytes. */
   readOwnPiece(chunk: ChunkHash, done: (bytes: ChunkData | null) => void): void {
     this.touch(chunk);
     this.store.readOwnPiece(chunk, done);

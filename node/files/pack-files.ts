@@ -1,26 +1,22 @@
-/** Packs as numbered files in one folder: written once, read, and removed. */
+/** Stores packs as numbered, write-once files in one directory. */
 import { makeDurableDirectory } from '../storage/folder.js';
 import { SegmentFiles } from '../storage/segment-files.js';
 import { fileError, forEachLimited, runInParallel } from '../world/done.js';
 import type { Callback, FileError, FileSystem, OpenOptions } from '../world/world.js';
 import { type ChunkData, decodePackHeader, encodePackHeader, type PackEntry } from './pack.js';
 
-/** Writes to one pack that run at the same time. */
 const CONCURRENT_WRITES_MAX = 4;
-/** Small chunks are joined into writes of up to this many bytes. */
+/** Small chunks are coalesced into writes of up to this size. */
 const COALESCED_WRITE_BYTES = 256 << 10;
-/** Free disk space that is left to the log and the state of the node, bytes. */
+/** Free disk space that is reserved for the node's Raft log and state store. */
 const RESERVE_BYTES = 256 << 20;
-/** Name endings: of a pack that is to replace another one, and of a pack whose head is damaged. */
 const REPLACEMENT_SUFFIX = '.new';
 const CORRUPT_SUFFIX = '.damaged';
 
 export class PackFiles {
   readonly #files: FileSystem;
   readonly #directory: string;
-  /** Files that are open for reading. */
   readonly #readers: SegmentFiles;
-  /** True once the folder is known to be durable. */
   #isDirectoryDurable = false;
 
   constructor(files: FileSystem, directory: string) {
@@ -29,7 +25,7 @@ export class PackFiles {
     this.#readers = new SegmentFiles(files, directory, (_, number) => this.#pathOf(number));
   }
 
-  /** The numbers of all packs, ascending. Removes replacements that were left unfinished. */
+  /** Lists the numbers of all packs in ascending order, and removes unfinished replacement packs. */
   list(done: Callback<readonly number[]>): void {
     this.#files.list(this.#directory, (error, names) => {
       if (error) return done(error.code === 'ENOENT' ? null : error, []);
@@ -47,10 +43,7 @@ export class PackFiles {
     this.#readers.read(number, offset, length, done);
   }
 
-  /**
-   * Writes a pack of these chunks. `useReserve`: may use the space that is left to the log. Calls `done` when the pack is durable, or when nothing of it is
-   * left.
-   */
+  /** Writes a pack. Calls `done` once it is durable, or removed after an error. `useReserve` allows reserved space. */
   create(
     number: number,
     chunks: readonly ChunkData[],
@@ -59,7 +52,7 @@ export class PackFiles {
   ): void {
     const path = this.#pathOf(number);
     const fail = (error: FileError) => {
-      // Somebody may have removed the folder.
+      // Another process may have removed the directory.
       this.#isDirectoryDurable = false;
       this.#files.remove(path, () => this.syncDirectory(() => done(error, [])));
     };
@@ -73,7 +66,7 @@ export class PackFiles {
     });
   }
 
-  /** Replaces a pack by one that has only these chunks. `done` gets the chunks that are there afterwards, null when the new pack could not be written. */
+  /** Rewrites a pack with only these chunks. `done` receives the new entries, or null if the write failed. */
   replace(number: number, chunks: readonly ChunkData[], done: (entries: readonly PackEntry[] | null) => void): void {
     const path = this.#pathOf(number);
     this.#writePackFile(path + REPLACEMENT_SUFFIX, { create: true }, chunks, (error, entries) =>
@@ -88,13 +81,13 @@ export class PackFiles {
     this.#readers.retire(number, () => this.#files.remove(this.#pathOf(number), done));
   }
 
-  /** Keeps a damaged pack under another name, so that people can find out why. */
+  /** Renames a corrupt pack instead of deleting it, so that an operator can investigate. */
   quarantine(number: number, done: () => void): void {
     const path = this.#pathOf(number);
     this.#readers.retire(number, () => this.#files.rename(path, path + CORRUPT_SUFFIX, done));
   }
 
-  /** Makes the bytes of a pack durable that another process has written. */
+  /** Syncs a pack that a previous process wrote. */
   sync(number: number, done: Callback): void {
     this.#files.open(this.#pathOf(number), {}, (openError, file) => {
       if (openError) done(openError);
@@ -102,7 +95,6 @@ export class PackFiles {
     });
   }
 
-  /** Makes the names of the packs durable. */
   syncDirectory(done: Callback): void {
     this.#files.syncFolder(this.#directory, done);
   }
@@ -111,7 +103,7 @@ export class PackFiles {
     this.#readers.close(done);
   }
 
-  /** Sees to it that there is a folder with room in it. */
+  /** Ensures that the pack directory exists, and that its disk has enough free space. */
   #prepare(useReserve: boolean, done: Callback): void {
     const checkSpace = () =>
       this.#files.room(this.#directory, (error, freeBytes) => {
@@ -127,7 +119,7 @@ export class PackFiles {
       });
   }
 
-  /** Writes a file with these chunks, and makes its bytes and its name durable. */
+  /** Writes a pack file with these chunks, and makes both its bytes and its name durable. */
   #writePackFile(
     path: string,
     options: OpenOptions,
@@ -160,7 +152,6 @@ export class PackFiles {
   }
 }
 
-/** Joins small pieces into larger ones. */
 function coalesce(buffers: readonly Buffer[]): Buffer[] {
   const coalesced: Buffer[] = [];
   let pending: Buffer[] = [];

@@ -1,14 +1,14 @@
 /**
- * The format of a pack: a file of chunks that arrived together, so that one sync makes them all durable. A format that was released never changes. All numbers
- * are big-endian:
+ * The format of a pack: a file of chunks that arrived together, so that one sync makes them all durable. A released
+ * format never changes. All numbers are big-endian.
  *
- *   "CPK1" · u32 number of chunks · for each: its SHA-256, u32 its length · u32 crc of all before it · the bytes of the chunks, one after the other
+ *   "CPK1" · u32 chunk count · per chunk: SHA-256, u32 length · u32 CRC of all preceding bytes · the chunks' bytes
  *
- * For a chunk that has grown out of another one, a pack has only the added bytes:
+ * For a chunk that extends a parent chunk, a pack stores only the appended bytes:
  *
- *   "CPK2" · as above, and for each chunk also: the SHA-256 of the chunk that it begins with, u32 bytes of that chunk, u32 crc of the bytes in this pack
+ *   "CPK2" · as CPK1, plus per chunk: the parent's SHA-256, u32 parent bytes used, u32 CRC of the bytes in this pack
  *
- * In such a pack, a chunk that is stored whole begins with 0 bytes of a chunk whose name is all zeros.
+ * In a CPK2 pack, a chunk that is stored whole has an all-zero parent hash and uses 0 parent bytes.
  */
 import { crc32 } from 'node:zlib';
 import { HASH_BYTES } from '../../protocol/services/files.js';
@@ -24,26 +24,26 @@ const ENTRY_BYTES_V2 = ENTRY_BYTES_V1 + HASH_BYTES + 4 + 4;
 const CRC_BYTES = 4;
 const NO_PARENT: ChunkHash = hashToString(Buffer.alloc(HASH_BYTES));
 
-/** Bytes at the beginning of a pack that tell how long its head is. */
+/** The number of bytes at the start of a pack that determine the length of its header. */
 export const PACK_PREAMBLE_BYTES = ENTRIES_OFFSET;
 
-/** Most bytes of chunks in one pack, unless a single chunk is larger. */
+/** Maximum total size of the chunks in one pack, unless a single chunk is larger. */
 export const PACK_BYTES_MAX = 8 << 20;
 
-/** The chunk begins with the first `kept` bytes of the chunk `before`. */
+/** The start of an appended chunk: the first `parentBytes` bytes of the chunk `parent`. */
 export interface ChunkPrefix {
   readonly parent: ChunkHash;
   readonly parentBytes: number;
 }
 
-/** A chunk as it goes into a pack: all its bytes, or those that it has grown by. */
+/** A chunk to store: all its bytes or, if `prefix` is set, only the bytes that follow the prefix. */
 export interface ChunkData {
   readonly chunk: ChunkHash;
   readonly data: Buffer;
   readonly prefix: ChunkPrefix | null;
 }
 
-/** A chunk in a pack, and where its stored bytes begin. */
+/** A chunk's entry in a pack header, with the position of its stored bytes. */
 export interface PackEntry {
   readonly chunk: ChunkHash;
   readonly offset: number;
@@ -51,7 +51,7 @@ export interface PackEntry {
   readonly prefix: (ChunkPrefix & { readonly crc: number }) | null;
 }
 
-/** Length of the head that begins with these bytes; 0 when they are not the beginning of a head. */
+/** Returns the length of the pack header that starts with `preamble`; 0 if the preamble is invalid. */
 export function packHeaderLength(preamble: Buffer): number {
   if (preamble.length < PACK_PREAMBLE_BYTES) return 0;
   const magic = preamble.subarray(0, COUNT_OFFSET);
@@ -59,7 +59,7 @@ export function packHeaderLength(preamble: Buffer): number {
   return entryBytes === 0 ? 0 : ENTRIES_OFFSET + preamble.readUInt32BE(COUNT_OFFSET) * entryBytes + CRC_BYTES;
 }
 
-/** Writes a head in the oldest format that can hold these chunks, so that older releases can read it. */
+/** Encodes a pack header in the oldest format that can hold these chunks, so that older releases can read it. */
 export function encodePackHeader(chunks: readonly ChunkData[]): Buffer {
   const isV2 = chunks.some(({ prefix }) => prefix !== null);
   const entryBytes = isV2 ? ENTRY_BYTES_V2 : ENTRY_BYTES_V1;
@@ -78,7 +78,7 @@ export function encodePackHeader(chunks: readonly ChunkData[]): Buffer {
   return header;
 }
 
-/** The chunks in the pack with that head; null when the head is damaged. */
+/** Returns the entries of a pack header; null if the header is corrupt. */
 export function decodePackHeader(header: Buffer): PackEntry[] | null {
   const end = header.length - CRC_BYTES;
   if (packHeaderLength(header) !== header.length || header.readUInt32BE(end) !== crc32(header.subarray(0, end)))
@@ -102,7 +102,6 @@ function decodePrefix(header: Buffer, position: number): PackEntry['prefix'] {
   return { parent, parentBytes, crc: header.readUInt32BE(position + HASH_BYTES + 4) };
 }
 
-/** True when `data` is undamaged. */
 export function isEntryIntact({ chunk, prefix }: PackEntry, data: Buffer): boolean {
   return prefix === null ? matchesChunkHash(chunk, data) : crc32(data) === prefix.crc;
 }

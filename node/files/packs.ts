@@ -1,21 +1,20 @@
 /**
- * All packs, and which of them should be merged. Chunks that arrive one by one make small packs; when there are many packs of one size, they are merged into
- * one of the next size. So a chunk is moved once for each size, however many chunks arrive, and a start need not open a file for each chunk.
+ * Tracks all packs and selects those to merge. Many small packs of one size class are merged into one of the next. A
+ * chunk therefore moves only once per size class, and startup need not open a file per chunk.
  */
 import type { ChunkHash } from './chunks.js';
 
-/** Packs of one size that are merged together. */
+/** The number of packs in one size class that triggers a merge. */
 const MERGE_THRESHOLD = 32;
-/** The cost of moving a chunk besides its bytes, as a number of bytes. */
+/** The fixed cost of moving one chunk, expressed in bytes and added to its size. */
 const CHUNK_MOVE_COST = 4096;
-/** For each size, the cost of moving a pack is below this. Packs that cost more are not merged. */
+/** For each size class, the exclusive upper bound on a pack's move cost. Costlier packs are not merged. */
 const SIZE_CLASS_LIMITS = [MERGE_THRESHOLD * CHUNK_MOVE_COST, 1 << 20];
 
 export interface Pack {
   readonly number: number;
   readonly chunks: readonly ChunkHash[];
   readonly bytes: number;
-  /** Chunks of this pack that are still needed, and their bytes. */
   liveChunks: number;
   live_bytes: number;
 }
@@ -24,7 +23,6 @@ export class PackSet {
   readonly #all = new Set<Pack>();
   readonly #bySizeClass: readonly Set<Pack>[] = SIZE_CLASS_LIMITS.map(() => new Set());
 
-  /** Bytes of the needed chunks in all packs. */
   get liveBytes(): number {
     let bytes = 0;
     for (const { live_bytes } of this.#all) bytes += live_bytes;
@@ -36,18 +34,18 @@ export class PackSet {
     this.#sizeClassOf(pack)?.add(pack);
   }
 
-  /** False when the pack was not there. */
+  /** Returns false if the pack was not in the set. */
   delete(pack: Pack): boolean {
     this.#sizeClassOf(pack)?.delete(pack);
     return this.#all.delete(pack);
   }
 
-  /** Small packs of a size that has enough of them to be merged. */
+  /** The packs of each size class that has enough packs for a merge. */
   get mergeable(): Pack[] {
     return this.#bySizeClass.flatMap((packs) => (packs.size >= MERGE_THRESHOLD ? [...packs] : []));
   }
 
-  /** Packs whose chunks are mostly forgotten. */
+  /** The packs that consist mostly of removed chunks. */
   get sparse(): Pack[] {
     return [...this.#all].filter(
       ({ bytes, live_bytes, chunks, liveChunks }) =>

@@ -1,4 +1,4 @@
-/** Where each chunk is on the disk of this node. A chunk that has grown is stored in pieces: its own, and the beginnings of other chunks. */
+/** Maps each chunk to its location on disk. An appended chunk has several pieces: its own and its ancestors'. */
 import { addCount } from '../../protocol/maps.js';
 import type { ChunkHash } from './chunks.js';
 import type { ChunkPrefix, PackEntry } from './pack.js';
@@ -6,11 +6,10 @@ import { type Pack, PackSet } from './packs.js';
 
 export interface ChunkLocation extends PackEntry {
   readonly pack: Pack;
-  /** True when the bytes were read and found to be damaged. */
+  /** True once a read has found the chunk's bytes to be corrupt. */
   isCorrupt: boolean;
 }
 
-/** Bytes of a chunk that are stored in one place. */
 export interface ChunkPiece {
   readonly location: ChunkLocation;
   readonly length: number;
@@ -19,9 +18,8 @@ export interface ChunkPiece {
 export class ChunkIndex {
   readonly packs = new PackSet();
   readonly #locations = new Map<ChunkHash, ChunkLocation>();
-  /** For each chunk, how many others have grown out of it: it has to stay as long as they do. */
+  /** For each chunk, the number of appended chunks that have it as their parent. It must be kept while any exist. */
   readonly #childCounts = new Map<ChunkHash, number>();
-  /** Called with a pack when none of its chunks is needed any more. */
   readonly #onPackEmpty: (pack: Pack) => void;
 
   constructor(onPackEmpty: (pack: Pack) => void) {
@@ -40,7 +38,6 @@ export class ChunkIndex {
     return this.#locations.get(chunk);
   }
 
-  /** Records that these chunks are now in that pack. */
   add(number: number, entries: readonly PackEntry[]): void {
     let bytes = 0;
     for (const { length } of entries) bytes += length;
@@ -55,7 +52,7 @@ export class ChunkIndex {
     }
   }
 
-  /** Counts one more chunk, or one less, that has grown out of `growth.before`. */
+  /** Adjusts the number of chunks that depend on the prefix's parent. */
   adjustChildCount(prefix: ChunkPrefix | null, delta: 1 | -1): void {
     if (prefix !== null) addCount(this.#childCounts, prefix.parent, delta);
   }
@@ -64,7 +61,7 @@ export class ChunkIndex {
     return this.#childCounts.has(chunk);
   }
 
-  /** False when the chunk is not there. */
+  /** Returns false if the chunk is not in the index. */
   delete(chunk: ChunkHash): boolean {
     const location = this.#locations.get(chunk);
     if (location === undefined) return false;
@@ -73,14 +70,14 @@ export class ChunkIndex {
     return true;
   }
 
-  /** Removes chunks that have grown out of a chunk that is missing. */
+  /** Removes appended chunks that depend on a missing ancestor. */
   deleteOrphans(): void {
     const appended = [...this.#locations.values()].filter(({ prefix }) => prefix !== null);
     const orphans = appended.filter(({ chunk }) => this.piecesOf(chunk).length === 0);
     for (const { chunk } of orphans) this.delete(chunk);
   }
 
-  /** Where the bytes of a chunk are, the last ones first; empty when some of them are missing. */
+  /** Returns the pieces of a chunk, last piece first; empty if any piece is missing. */
   piecesOf(chunk: ChunkHash): ChunkPiece[] {
     const pieces: ChunkPiece[] = [];
     let end = Number.POSITIVE_INFINITY;
@@ -95,7 +92,6 @@ export class ChunkIndex {
     return pieces;
   }
 
-  /** The chunks of these packs that are still needed. */
   liveChunksIn(packs: readonly Pack[]): ChunkLocation[] {
     return packs.flatMap((pack) =>
       pack.chunks.flatMap((chunk) => {

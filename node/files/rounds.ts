@@ -1,41 +1,39 @@
-/** The regular work on the chunks of a node: removing those that nobody needs, and checking that the others are here and undamaged. */
+/** Schedules the periodic work on a node's chunks: garbage collection and scrubbing. */
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import { type Scrubber, ScrubFindings, type Throttle } from './checking.js';
 import type { GarbageCollector, GarbageCollectorHost } from './collecting.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
 
-/** How often it is checked whether a removal is due, per time for which a chunk stays. */
+/** How many times per grace period the node checks whether a garbage collection is due. */
 const GC_CHECKS_PER_GRACE_PERIOD = 20;
-/** The pause between two rounds of removals that still find something, as a part of the time for which a chunk stays. */
+/** The interval between garbage collections while they still find garbage, as a fraction of the grace period. */
 const GC_INTERVAL_FRACTION = 1 / 3;
-/** When it is checked that all chunks are here: first after the start, then regularly, ms. */
+/** A light scrub checks that all chunks are present. */
 const LIGHT_SCRUB_DELAY_MS = 5000;
 const LIGHT_SCRUB_INTERVAL_MS = 86_400_000;
-/** When all bytes are read: first after the start, then regularly, ms. */
+/** A deep scrub reads and verifies the bytes of all chunks. */
 const DEEP_SCRUB_DELAY_MS = 600_000;
 const DEEP_SCRUB_INTERVAL_MS = 7 * LIGHT_SCRUB_INTERVAL_MS;
-/** The pause after each chunk: this many times as long as its check took, and at least PAUSE_MS_MIN. Requests of clients come first. */
+/** After each chunk, a scrub pauses for this multiple of the check's duration, so that client requests go first. */
 const SCRUB_PAUSE_FACTOR = 10;
 const SCRUB_PAUSE_MS_MIN = 2;
 
 type MaintenanceHost = Pick<GarbageCollectorHost, 'metadata' | 'clusterTime'>;
 
 export class MaintenanceScheduler {
-  /** What all checks have found together. */
   readonly findings = new ScrubFindings();
   readonly #host: MaintenanceHost;
   readonly #timers: TimerHeap;
   readonly #collector: GarbageCollector;
   readonly #scrubber: Scrubber;
   readonly #keep_ms: number;
-  /** When this process began, and the start of the last round of removals, both in cluster time. */
+  /** The start of this process, and of the last garbage collection, both in cluster time. */
   #startClusterTime = 0;
   #lastCollectedAt = Number.NEGATIVE_INFINITY;
-  /** When this process began, monotonic ms. */
   #startedAt_ms = 0;
-  /** An earlier process has saved all touches between these two cluster times; null: nothing is saved. */
+  /** The range of cluster time for which the previous process saved all chunk uses; null if it saved none. */
   #savedRange: { readonly since: number; readonly until: number } | null = null;
-  /** True when the last round found no unneeded chunk, and none can have become one since. */
+  /** True if the last garbage collection found no garbage, and no chunk can have become garbage since. */
   #isClean = false;
   #isStarted = false;
   readonly #collectTimer = new CallbackTimer(() => this.#collectIfDue());
@@ -61,7 +59,7 @@ export class MaintenanceScheduler {
   start(): void {
     if (this.#isStarted || this.#host.metadata() === null) return;
     this.#isStarted = true;
-    // Touches before the start are unknown, so every chunk counts as touched now.
+    // Chunk uses before this start are unknown, so every chunk counts as used now.
     this.#startClusterTime = this.#host.clusterTime();
     this.#startedAt_ms = this.#timers.now();
     this.#timers.set(this.#collectTimer, this.#keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
@@ -69,14 +67,14 @@ export class MaintenanceScheduler {
     this.#scheduleScrub(DEEP_SCRUB_DELAY_MS, DEEP_SCRUB_INTERVAL_MS, true);
   }
 
-  /** Tells that an earlier process has saved all touches between these two cluster times. */
+  /** Records that the previous process saved all chunk uses between these two cluster times. */
   restoreSavedRange(since: number, until: number): void {
     this.#savedRange = { since, until };
   }
 
-  /** The cluster time since which all touches are known. */
+  /** The cluster time since which all chunk uses are known. */
   get usesKnownSince(): number {
-    // At the start the cluster time known here may have been hours late. But no more time can have passed since the start than on the clock of this node.
+    // At startup, this node's cluster time may have been hours old. The local clock bounds the time elapsed since then.
     const estimatedStart = this.#host.clusterTime() - (this.#timers.now() - this.#startedAt_ms);
     this.#startClusterTime = Math.max(this.#startClusterTime, Math.ceil(estimatedStart));
     const { since = 0, until = 0 } = this.#savedRange ?? {};
@@ -85,7 +83,7 @@ export class MaintenanceScheduler {
     return isSavedRangeValid ? since : this.#startClusterTime;
   }
 
-  /** A chunk has arrived, or a version was removed. */
+  /** Called when a chunk arrives or a file version is removed, since either can create garbage. */
   markGarbagePossible(): void {
     this.#isClean = false;
   }
@@ -120,7 +118,7 @@ export class MaintenanceScheduler {
     this.#timers.set(timer, delay_ms);
   }
 
-  /** A pause after each chunk, in proportion to the time that its check took. */
+  /** Returns a throttle that pauses after each chunk, in proportion to the duration of the chunk's check. */
   #createThrottle(): Throttle {
     let resumedAt = this.#timers.now();
     return (next) => {

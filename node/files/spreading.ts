@@ -1,4 +1,4 @@
-/** Brings the chunks of a file to enough nodes before the file is put, to this node too if possible. */
+/** Replicates a file's chunks to enough nodes, including this one if possible, before the file is committed. */
 import { ConcordError } from '../../protocol/errors.js';
 import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/services/files.js';
 import type { CopyQuorum } from '../services/files/files.js';
@@ -11,28 +11,27 @@ import type { PeerChunks } from './others.js';
 import type { LocalChunks } from './own-chunks.js';
 import type { ChunkData } from './pack.js';
 
-/** Chunks that are sent to one node at the same time. */
 const CONCURRENT_SENDS_MAX = 4;
 const HASHES_MAX = FILE_SERVICE.limits.hashes_per_message_max.value;
-/** Codes with which a node refuses the added bytes of a chunk, but would take the whole chunk. */
+/** Error codes with which a node rejects a chunk's appended bytes, although it would accept the whole chunk. */
 const WHOLE_CHUNK_NEEDED_CODES: ReadonlySet<string> = new Set(['NO_COPY', 'UNKNOWN_COMMAND']);
 
-/** New chunks, which no node has yet. */
+/** Newly created chunks, which no node has yet. */
 export type NewChunks = ReadonlyMap<ChunkHash, ChunkData>;
 const NO_NEW_CHUNKS: NewChunks = new Map();
 
 export interface ChunkReplicatorHost {
   readonly self: string;
-  /** Members that are to stay in the cluster. */
+  /** The members that are not leaving the cluster. */
   members(): readonly string[];
-  /** The copies that a new file needs among `members`. */
+  /** Returns the copies that a new file needs among `members`. */
   quorumOf(members: readonly string[]): CopyQuorum;
   clusterTime(): number;
 }
 
 type ErrorCallback = (error: ConcordError | null) => void;
 
-/** The nodes that have all chunks, and the cluster time since which they are sure to keep them. */
+/** Receives the nodes that have all chunks, and the cluster time from which they are guaranteed to retain them. */
 export type ReplicationCallback = (error: ConcordError | null, nodes: readonly string[], staged_at: number) => void;
 
 export class ChunkReplicator {
@@ -41,7 +40,7 @@ export class ChunkReplicator {
   readonly #peers: PeerChunks;
   readonly #holders: ChunkHolders;
   readonly #fetcher: ChunkFetcher;
-  /** The other node that has stored a chunk last, or ''. */
+  /** The peer that most recently stored a chunk; '' if this node stored the latest copy. */
   lastStoringPeer = '';
 
   constructor(
@@ -58,11 +57,11 @@ export class ChunkReplicator {
     this.#fetcher = fetcher;
   }
 
-  /** Stores a chunk here and sends it to the other nodes. Calls `done` once two nodes have it, so that the client may forget the chunk. */
+  /** Writes a chunk to all members. Calls `done` once two nodes have it, so that the client can discard its copy. */
   write(chunk: ChunkHash, data: Buffer, done: (error: ConcordError | null) => void): void {
     const members = this.#host.members();
     if (members.length === 0) {
-      // Another node may take the chunk: this one may not learn of the members for long.
+      // This node may not load the members for a long time, so let the client try another node.
       done(new ConcordError('TOO_FEW_COPIES', this.#membersUnknownMessage));
       return;
     }
@@ -90,10 +89,7 @@ export class ChunkReplicator {
       });
   }
 
-  /**
-   * Finds the nodes that have all of these chunks; `done` is called as soon as there are enough. Nodes that lack some chunks are sent them, and all nodes are
-   * sent those in `made`.
-   */
+  /** Sends each node `newChunks` and any other chunks it lacks. Calls `done` once enough nodes have all chunks. */
   replicate(
     chunks: readonly ChunkHash[],
     wanted: (typeof FILE_DURABILITY_LEVELS)[number],
@@ -132,7 +128,7 @@ export class ChunkReplicator {
       confirmedAt.set(node, time);
     }
     checkQuorum();
-    // The remaining nodes ask for the chunks later.
+    // The remaining nodes fetch the chunks later.
     if (isFinished) return;
     for (const node of members)
       if (!confirmedAt.has(node))
@@ -144,7 +140,7 @@ export class ChunkReplicator {
         });
   }
 
-  /** Whether each chunk is on one of `nodes`. A node that does not respond is assumed to have all chunks. */
+  /** Checks that each chunk is on one of `nodes`. A node that does not respond is assumed to have all chunks. */
   checkAllExist(chunks: readonly ChunkHash[], nodes: readonly string[], done: (allExist: boolean) => void): void {
     const missing = new Set(chunks);
     const queries: (readonly [node: string, batch: readonly ChunkHash[]])[] = [];
@@ -162,7 +158,7 @@ export class ChunkReplicator {
     return `${this.#host.self} has just started and has not loaded the list of members yet`;
   }
 
-  /** The cluster time since which a node has all of the chunks; undefined unless it has confirmed each since `from`. */
+  /** Returns the time of a node's oldest confirmation of the chunks; undefined unless it confirmed all since `from`. */
   #oldestConfirmation(node: string, chunks: readonly ChunkHash[], from: number): number | undefined {
     let since = this.#host.clusterTime();
     for (const chunk of chunks) {
@@ -173,7 +169,7 @@ export class ChunkReplicator {
     return since;
   }
 
-  /** Asks a node which of the chunks it has, and sends it the others. */
+  /** Queries which of the chunks a node has, and sends it the missing ones. */
   #replicateTo(
     node: string,
     chunks: readonly ChunkHash[],
@@ -225,7 +221,7 @@ export class ChunkReplicator {
     forEachLimited(chunks, CONCURRENT_SENDS_MAX, sendChunk, done);
   }
 
-  /** Gives a new chunk to a node: the whole chunk when the node does not have the one that it has grown out of. */
+  /** Sends a new chunk to a node. Falls back to the whole chunk if the node lacks the parent chunk. */
   #sendNewChunk(node: string, bytes: ChunkData, done: ErrorCallback): void {
     const { chunk, data, prefix } = bytes;
     this.#writeTo(node, bytes, (error) => {

@@ -1,13 +1,13 @@
-/** Reads chunks that are to be moved. Those that stand one behind the other in a pack are read at once: a read for each small one keeps a node busy. */
+/** Reads chunks for compaction. Adjacent chunks in a pack share one read, because many small reads are costly. */
 import { forEachLimited } from '../world/done.js';
 import type { Callback } from '../world/world.js';
 import { type ChunkData, isEntryIntact } from './pack.js';
 import type { ChunkLocation } from './places.js';
 
-/** Most bytes of several chunks that are read at once: they are all checked in one turn. */
+/** Maximum size of a combined read, because all its chunks are verified in one loop iteration. */
 const RANGE_BYTES_MAX = 256 << 10;
 
-/** Chunks without a gap between them. */
+/** A contiguous range of chunks in one pack. */
 export interface ChunkRange {
   readonly pack: number;
   readonly offset: number;
@@ -17,7 +17,7 @@ export interface ChunkRange {
 
 type ReadPack = (pack: number, offset: number, length: number, done: Callback<Buffer>) => void;
 
-/** The same places in the same order, neighbours together. */
+/** Groups adjacent chunk locations into ranges, preserving their order. */
 export function groupIntoRanges(locations: readonly ChunkLocation[]): ChunkRange[] {
   const ranges: ChunkRange[] = [];
   for (const location of locations) {
@@ -31,7 +31,7 @@ export function groupIntoRanges(locations: readonly ChunkLocation[]): ChunkRange
   return ranges;
 }
 
-/** `found` gets each chunk of the stretch that can be read and has not rotted. */
+/** Calls `onChunk` for each chunk in the range that is readable and intact. */
 export function readChunkRange(
   range: ChunkRange,
   read: ReadPack,
@@ -40,7 +40,7 @@ export function readChunkRange(
 ): void {
   const { pack, offset, length, locations } = range;
   read(pack, offset, length, (error, bytes) => {
-    // One bad sector fails the whole read, and must not keep the other chunks in that pack.
+    // One bad sector fails the whole read, so retry each chunk separately to move the others out of the pack.
     if (error !== null && locations.length > 1)
       return forEachLimited(
         locations,

@@ -1,6 +1,6 @@
 /**
- * Saves the touched chunks when a node stops: otherwise a cluster that never runs for an hour could never remove a chunk. The file counts only at the very next
- * start. After a crash there is no file, or that of an earlier stop, and then all chunks count as touched.
+ * Saves the recently used chunks on shutdown. Otherwise, a cluster that never runs for an hour could never delete a
+ * chunk. The file is valid only for the next start. After a crash it is missing or stale, and all chunks count as used.
  */
 import { crc32 } from 'node:zlib';
 import { decode, encode } from '../../protocol/codec.js';
@@ -10,19 +10,19 @@ import type { SavedGraceBucket } from './touched.js';
 
 const FILE_NAME = 'touched';
 const FORMAT_VERSION = 1;
-/** [version, name of the start, since, until, [number of the part, its bits]...], after a crc of all that. */
+/** File body, after its CRC: [format version, boot ID, since, until, [[bucket number, filter bits], ...]]. */
 const FILE_SCHEMA = tuple(u32, text(64), u53, u53, list(tuple(u53, bytes(1 << 23)), 16));
 const CRC_BYTES = 4;
 
-/** The touches that a process knew when it ended. */
+/** The chunk uses that a process knew of when it stopped. */
 export interface SavedGracePeriods {
-  /** All touches between these two cluster times are known, ms. */
+  /** All chunk uses between the cluster times `since` and `until` are recorded. */
   readonly since: number;
   readonly until: number;
   readonly buckets: readonly SavedGraceBucket[];
 }
 
-/** Saves the touches. `start`: the name of the start of this process. `done` is called even after an error: nothing is lost but time. */
+/** Saves the chunk uses under this process's boot ID. Errors are ignored, since they only delay garbage collection. */
 export function saveGracePeriods(
   files: FileSystem,
   directory: string,
@@ -35,7 +35,7 @@ export function saveGracePeriods(
   const crc = Buffer.alloc(CRC_BYTES);
   crc.writeUInt32BE(crc32(body));
   const path = `${directory}/${FILE_NAME}`;
-  // Remove the old file first: a longer one would leave its end behind the new bytes.
+  // Remove the old file first, because the tail of a longer file would remain after the new bytes.
   files.remove(path, () =>
     files.open(path, { create: true }, (error, file) => {
       if (error) done();
@@ -44,7 +44,7 @@ export function saveGracePeriods(
   );
 }
 
-/** The touches that the process with that start has saved; null when there are none or they cannot be read. */
+/** Loads the chunk uses that the process with `bootId` saved; null if there are none or they are unreadable. */
 export function loadGracePeriods(
   files: FileSystem,
   directory: string,
@@ -70,7 +70,7 @@ function decodeGracePeriods(data: Buffer, bootId: string): SavedGracePeriods | n
     if (version !== FORMAT_VERSION || savedBootId !== bootId || bootId === '') return null;
     return { since, until, buckets: buckets.map(([number, bits]) => ({ number, bits })) };
   } catch {
-    // Another release may have written it.
+    // Another release may have written the file in a different format.
     return null;
   }
 }

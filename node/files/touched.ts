@@ -1,35 +1,35 @@
-/** Chunks that were written, asked about or read lately: each has to stay for a while, whether a file has it or not. */
+/** Tracks recently written, queried or read chunks, which must be kept even if no file references them. */
 import type { ChunkHash } from './chunks.js';
 import { BloomFilter } from './hash-filter.js';
 
-/** The time for which a chunk stays is cut into this many parts. Chunks that were touched in the same part expire together. */
+/** The grace period is divided into this many time buckets. Chunks used in the same bucket expire together. */
 const BUCKET_COUNT = 3;
-/** Filter bits for one part: 1 MiB, enough for a million chunks. */
+/** Bloom filter bits per time bucket: 1 MiB, enough for a million chunks. */
 const BUCKET_BITS = 1 << 23;
 
-/** The chunks that were touched in one part of the time. */
+/** The chunks that were used during one time bucket. */
 export interface SavedGraceBucket {
   readonly number: number;
-  /** In the form of `HashFilter.saved`. */
+  /** A Bloom filter, in the format of `BloomFilter.serialized`. */
   readonly bits: Buffer;
 }
 
 export class GracePeriods {
   readonly #bucket_ms: number;
-  /** Newest first. The number of a part is its beginning divided by its length. */
+  /** Newest first. A bucket's number is its start time divided by its duration. */
   #buckets: { readonly number: number; readonly chunks: BloomFilter }[] = [];
 
-  /** `keep_ms`: how long a chunk stays at least. */
+  /** `keep_ms` is the minimum time for which a chunk is kept after its last use. */
   constructor(keep_ms: number) {
     this.#bucket_ms = keep_ms / BUCKET_COUNT;
   }
 
-  /** All touches that are known, for a later process. */
+  /** All recorded chunk uses, serialized for the next process. */
   get buckets(): SavedGraceBucket[] {
     return this.#buckets.map(({ number, chunks }) => ({ number, bits: chunks.serialized }));
   }
 
-  /** Adds the touches that an earlier process has saved. */
+  /** Adds the chunk uses that a previous process saved. */
   restore(buckets: readonly SavedGraceBucket[]): void {
     for (const { number, bits } of buckets) {
       const existing = this.#buckets.find((bucket) => bucket.number === number);
@@ -40,7 +40,7 @@ export class GracePeriods {
     this.#buckets.sort((a, b) => b.number - a.number);
   }
 
-  /** Records that a chunk was touched at that cluster time, ms. */
+  /** Records that a chunk was used at the cluster time `time`. */
   touch(chunk: ChunkHash, time: number): void {
     const number = Math.floor(time / this.#bucket_ms);
     let [newest] = this.#buckets;
@@ -51,7 +51,7 @@ export class GracePeriods {
     newest.chunks.add(chunk);
   }
 
-  /** True for a chunk that was touched less than `keep_ms` before `time`, and for a few that were touched earlier or never. */
+  /** True if the chunk was used less than `keep_ms` before `time`. False positives are possible. */
   isInGracePeriod(chunk: ChunkHash, time: number): boolean {
     const oldest = Math.floor(time / this.#bucket_ms) - BUCKET_COUNT;
     return this.#buckets.some(({ number, chunks }) => number >= oldest && chunks.has(chunk));

@@ -1,21 +1,20 @@
-/** Lets clients that append to the same file take turns: each appends to the version that the one before it has put. */
+/** Serializes appends to each file, so that each writer appends to the version that the previous writer committed. */
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 
-/** Longest wait for the version of the previous writer, ms: it may have ended, or be cut off. */
+/** Maximum wait for the previous writer's commit, because that writer may have exited or been disconnected. */
 const COMMIT_TIMEOUT_MS = 1000;
 
 interface FileWriters {
   readonly waiting: (() => void)[];
-  /** The version that the writer is about to replace; null while it still prepares the new one. */
+  /** The version that the current writer is about to replace; null while the writer is still preparing the new one. */
   replaced: number | null;
   readonly commitTimer: CallbackTimer;
 }
 
 export class AppendQueue {
   readonly #timers: TimerHeap;
-  /** The newest version of a file; 0: there is none. */
+  /** Returns the number of a file's newest version, or 0 if the file does not exist. */
   readonly #versionOf: (path: string) => number;
-  /** By path. */
   readonly #writersByPath = new Map<string, FileWriters>();
 
   constructor(timers: TimerHeap, versionOf: (path: string) => number) {
@@ -23,7 +22,7 @@ export class AppendQueue {
     this.#versionOf = versionOf;
   }
 
-  /** Calls `begin` when this writer's turn comes. The turn lasts until `end`. */
+  /** Calls `begin` when this writer reaches the front of the file's queue. The writer must then call `release`. */
   acquire(path: string, begin: () => void): void {
     const writers = this.#writersByPath.get(path);
     if (writers !== undefined) {
@@ -38,7 +37,7 @@ export class AppendQueue {
     begin();
   }
 
-  /** Ends a turn. The next one begins once the version `replaced` is replaced, or at once when `replaced` is null. */
+  /** Starts the next writer once the version `replaced` is superseded, or immediately if `replaced` is null. */
   release(path: string, replaced: number | null): void {
     const writers = this.#writersByPath.get(path);
     if (writers === undefined) return;
@@ -47,7 +46,7 @@ export class AppendQueue {
     else this.#timers.set(writers.commitTimer, COMMIT_TIMEOUT_MS);
   }
 
-  /** Called when files may have new versions. */
+  /** Starts the next writer of each file whose awaited commit has been applied. */
   checkCommits(): void {
     for (const [path, { replaced }] of this.#writersByPath)
       if (replaced !== null && this.#versionOf(path) !== replaced) this.#startNext(path);

@@ -1,6 +1,6 @@
 /**
- * Sees to it that this node has the bytes of all versions of files, and tells the other nodes which versions it has. Versions have rising numbers, so the work
- * goes on from the last version that was looked at: it is in proportion to what is new or was found missing.
+ * Fetches the chunks of all file versions to this node, and reports which versions it has. Version numbers increase, so
+ * the scan resumes at the last checked version, and the work is proportional to what is new or missing.
  */
 import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -13,27 +13,23 @@ import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks
 import type { ChunkFetcher } from './fetching.js';
 import type { PeerChunks } from './others.js';
 
-/**
- * `CHUNKS_MAX`: chunks of one version that are fetched at a time. `BUSY_BYTES_MAX`: bytes of all versions that are worked on at a time, where each version
- * counts for at least `VERSION_BYTES_MIN`.
- */
+/** Concurrency limits: chunks per version, and total bytes. Each version counts as at least `VERSION_BYTES_MIN`. */
 const CONCURRENT_CHUNKS_MAX = 2;
 const IN_FLIGHT_BYTES_MAX = 4 << 20;
 const VERSION_BYTES_MIN = 64 << 10;
-/** Versions that are looked at in one turn when all their chunks are here. */
+/** Maximum number of versions checked per loop iteration, if all their chunks are present. */
 const SCAN_BATCH_MAX = 500;
-/** Delay before what could not be fetched is tried again, ms. */
 const FETCH_RETRY_MS = 5000;
-/** Delay before the other nodes are told news, and before they are told only that this node has looked at further versions, ms. */
+/** Delay before this node reports changes in its versions; the longer delay applies if only the scan advanced. */
 const REPORT_DELAY_MS = 1000;
 const PROGRESS_REPORT_DELAY_MS = 60_000;
 const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
 
 export interface VersionSyncHost {
   readonly self: string;
-  /** Names and versions as applied here; null while a snapshot replaces them. */
+  /** The file names and versions that this node has applied; null while a snapshot is replacing them. */
   metadata(): FileService | null;
-  /** Records in `c` which versions this node has. `done` hears whether that succeeded. */
+  /** Records in the coordination group which versions this node has. `done` receives true on success. */
   reportVersions(upTo: number, missing: readonly number[], done: (isReported: boolean) => void): void;
 }
 
@@ -42,15 +38,14 @@ export class VersionSync {
   readonly #store: ChunkStore;
   readonly #peers: PeerChunks;
   readonly #fetcher: ChunkFetcher;
-  /** All versions up to this one have been looked at; null before the first look. */
+  /** All versions up to this number have been checked; null before the first check. */
   #checkedUpTo: number | null = null;
-  /** Versions up to `#upTo` whose bytes are not all here: true while they are being fetched. */
+  /** Checked versions that lack chunks on this node. The value is true while a version is being fetched. */
   readonly #missingVersions = new Map<number, boolean>();
-  /** Missing versions that are to be tried again. */
   #retryQueue: number[] = [];
   #in_flight_bytes = 0;
   #isRunning = false;
-  /** True when this node had no room for a fetched chunk. Without this, it would fetch the same chunks again and again. */
+  /** True after a fetched chunk did not fit on the disk. Prevents fetching the same chunks in a loop. */
   #isDiskFull = false;
   readonly #retryTimer = new CallbackTimer(() => {
     this.#isDiskFull = false;
@@ -58,7 +53,6 @@ export class VersionSync {
   });
   readonly #reportTimer = new CallbackTimer(() => this.#report());
   #isReporting = false;
-  /** True when there is news that the other nodes were not told yet. */
   #hasUnreportedChanges = false;
   #reportedUpTo = 0;
 
@@ -69,12 +63,12 @@ export class VersionSync {
     this.#fetcher = fetcher;
   }
 
-  /** Versions whose bytes are not all here, as far as they have been looked at. */
+  /** The number of checked versions that lack chunks on this node. */
   get missingCount(): number {
     return this.#missingVersions.size;
   }
 
-  /** Called when entries may have been applied. */
+  /** Starts fetching any new file versions. Called when entries may have been applied. */
   checkNewVersions(): void {
     const metadata = this.#host.metadata();
     if (metadata === null) return;
@@ -82,13 +76,13 @@ export class VersionSync {
     if ((this.#checkedUpTo ?? 0) < metadata.lastChange) this.#run();
   }
 
-  /** Tries the missing versions again: another node may have their chunks by now. */
+  /** Retries the missing versions, because another node may have their chunks by now. */
   retryMissing(): void {
     this.#retryQueue = [...this.#missingVersions].flatMap(([number, isFetching]) => (isFetching ? [] : [number]));
     this.#run();
   }
 
-  /** A chunk of that version is no longer here. */
+  /** Called when this node has lost a chunk of the version `number`. */
   onVersionLost(number: number): void {
     if (this.#missingVersions.has(number) || number > (this.#checkedUpTo ?? 0)) return;
     this.#missingVersions.set(number, false);
@@ -96,7 +90,7 @@ export class VersionSync {
     this.retryMissing();
   }
 
-  /** Goes on from what this node told the others before it was restarted. */
+  /** Resumes from the progress that this node reported before it restarted. */
   #resume(metadata: FileService): void {
     const { upTo = 0, missing = [] } = metadata.reportOf(this.#host.self) ?? {};
     this.#checkedUpTo = upTo;
@@ -105,9 +99,9 @@ export class VersionSync {
     if (this.#missingVersions.size > 0) this.#peers.timers.set(this.#retryTimer, REPORT_DELAY_MS);
   }
 
-  /** Works on the next versions, as long as there is room. */
+  /** Processes further versions until the concurrency limit is reached. */
   #run(): void {
-    // `#next` may end within its own call, and then calls this again.
+    // `#syncNext` can complete synchronously, and then re-enters this method.
     if (this.#isRunning) return;
     this.#isRunning = true;
     let remaining = SCAN_BATCH_MAX;
@@ -116,7 +110,7 @@ export class VersionSync {
     if (remaining === 0) this.#peers.timers.defer(() => this.#run());
   }
 
-  /** Works on one version; false when there is nothing to do now. */
+  /** Starts syncing one version. Returns false if there is nothing to do now. */
   #syncNext(): boolean {
     const metadata = this.#host.metadata();
     if (metadata === null || this.#isDiskFull || this.#in_flight_bytes >= IN_FLIGHT_BYTES_MAX) return false;
@@ -167,7 +161,6 @@ export class VersionSync {
     if (shouldReport) this.#scheduleReport(REPORT_DELAY_MS);
   }
 
-  /** Fetches those of the chunks that are not here. */
   #fetchMissing(chunks: readonly ChunkHash[], done: (error: ConcordError | null) => void): void {
     const fetchIfMissing = (chunk: ChunkHash, next: (error: ConcordError | null) => void) =>
       this.#store.has(chunk, (isPresent) => {
@@ -188,12 +181,11 @@ export class VersionSync {
     timers.set(this.#reportTimer, within_ms);
   }
 
-  /** Tells the other nodes which versions are here. */
   #report(): void {
     if (this.#isReporting) return;
     const all = [...this.#missingVersions.keys()].sort((a, b) => a - b);
     const missing = all.slice(0, MISSING_MAX);
-    // Only `MISSING_MAX` missing versions fit: of versions from the next missing one on, nothing is said yet.
+    // A report holds at most `MISSING_MAX` missing versions, so it covers only the versions before the next one.
     const upTo = (all[MISSING_MAX] ?? (this.#checkedUpTo ?? 0) + 1) - 1;
     this.#isReporting = true;
     this.#hasUnreportedChanges = false;

@@ -1,7 +1,4 @@
-/**
- * Admin words about the bytes of files on this node. `verify`, `repair` and `scrub` may take long, so clients ask again until they are done; `locate` tells
- * where the bytes of a file begin.
- */
+/** Admin requests for file contents: `locate`, and the slow `verify`, `repair` and `scrub`, which clients poll. */
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { flag, text } from '../../protocol/fields.js';
@@ -11,20 +8,18 @@ import type { VersionRow } from '../services/files/rows.js';
 import { type Scrubber, ScrubFindings, type ScrubOptions } from './checking.js';
 import type { ChunkStore } from './chunk-store.js';
 
-/** Longest wait before an answer tells the progress so far, ms. */
+/** Maximum time that a request waits for its scrub before it returns the progress so far. */
 const PROGRESS_INTERVAL_MS = 1000;
-/** How long the findings of a finished check are kept for the next question, ms. */
+/** How long the findings of a finished scrub are retained for the client's next poll. */
 const RESULT_RETENTION_MS = 10_000;
 
 const FILE_ADMIN_COMMANDS = ['verify', 'repair', 'scrub', 'locate'] as const;
 const pathField = text(FILE_SERVICE.limits.path_bytes_max.value);
 
-/** True for an admin word about the bytes of files. */
 export function isFileAdminRequest(command: string): boolean {
   return (FILE_ADMIN_COMMANDS as readonly string[]).includes(command);
 }
 
-/** The findings so far, and whether the check is done. */
 export interface ScrubProgress extends Readonly<ScrubFindings> {
   readonly done: boolean;
 }
@@ -42,7 +37,7 @@ export class FileAdmin {
   readonly #scrubber: Scrubber;
   readonly #metadata: () => FileService | null;
   readonly #store: ChunkStore;
-  /** By word and argument. */
+  /** Running and recently finished scrubs, by their options and path. */
   readonly #jobs = new Map<string, ScrubJob>();
 
   constructor(timers: TimerHeap, scrubber: Scrubber, metadata: () => FileService | null, store: ChunkStore) {
@@ -52,7 +47,7 @@ export class FileAdmin {
     this.#metadata = metadata;
   }
 
-  /** Runs the word, or tells its progress. */
+  /** Runs an admin request, or returns its progress if it is already running. */
   runAdminRequest(command: string, argument: AdminArgument, done: (error: Error | null, value: unknown) => void): void {
     try {
       if (command === 'locate') done(null, this.#locate(pathField.check(argument['path'])));
@@ -84,9 +79,7 @@ export class FileAdmin {
     this.#timers.set(progressTimer, PROGRESS_INTERVAL_MS);
   }
 
-  /**
-   * The file in the data folder that has the first chunk or the index of a file, and where in it those bytes are. @throws ConcordError NO_SUCH_FILE, NO_COPY
-   */
+  /** Returns where a file's root chunk is in the data directory. @throws ConcordError NO_SUCH_FILE, NO_COPY */
   #locate(path: string): unknown {
     const [newest] = this.#versionsOf(path);
     const location = this.#store.locate(newest.root);
@@ -110,7 +103,7 @@ export class FileAdmin {
     return job;
   }
 
-  /** @throws ConcordError NO_SUCH_FILE; RETRY while this node cannot tell whether the file exists */
+  /** @throws ConcordError NO_SUCH_FILE, or RETRY while this node is reloading the file metadata */
   #versionsOf(path: string): readonly [VersionRow, ...VersionRow[]] {
     const metadata = this.#metadata();
     if (metadata === null) throw new ConcordError('RETRY', 'this node is reloading the file metadata: retry shortly');

@@ -1,13 +1,13 @@
 /** Limits the memory of rows that no checkpoint has written yet: a replica over the limit stops applying entries. */
 import type { Replica } from '../replicas/replica.js';
 
-/** The share of the memory budget for dirty rows. */
+/** The fraction of the memory budget for dirty rows, which no checkpoint has written yet. */
 const DIRTY_FRACTION_MAX = 1 / 2;
-/** Minimum limit for all Raft groups together, bytes: each checkpoint writes one group, and small ones are slow. */
+/** Minimum limit for all Raft groups together, because each checkpoint writes one group and small ones are slow. */
 const TOTAL_BYTES_MIN = 16 << 20;
 /**
- * Counting takes longer than applying a small entry. A replica's rows are therefore recounted only after entries of
- * this share of the limit, or after RECOUNT_ENTRIES entries, since a small entry can change many rows.
+ * Counting dirty bytes costs more than applying a small entry. So a replica recounts only after applying this fraction
+ * of the limit, or `RECOUNT_ENTRIES` entries, since a small entry can change many rows.
  */
 const RECOUNT_FRACTION = 1 / 1024;
 const RECOUNT_ENTRIES = 16;
@@ -16,7 +16,7 @@ class DirtyCount {
   /** Bytes of dirty rows as of the applied index `index`. */
   bytes = 0;
   index = 0;
-  /** The replica counts as within the limit until its `applied` or its `appliedBytes` reach these values. */
+  /** The replica counts as within the limit until its `applied` or `appliedBytes` reaches these values. */
   recountIndex = RECOUNT_ENTRIES;
   recountBytes = 0;
 }
@@ -37,11 +37,11 @@ export class DirtyLimit {
     const { dirtyBytes } = machine;
     if (dirtyBytes > this.#bytes_max) return true;
     const total_max = Math.max(this.#bytes_max, TOTAL_BYTES_MIN);
-    // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
+    // A group within its equal share never waits, so busy shards cannot stall the coordination group or idle shards.
     const isAboveEqualShare = dirtyBytes > total_max / this.#counts.size;
     count.bytes = dirtyBytes;
     count.index = applied;
-    // A cached count is too high if that group has written a checkpoint since.
+    // A cached count is too high if its group has written a checkpoint since, so confirm with an exact count.
     if (isAboveEqualShare && this.#totalDirtyBytes(false) > total_max && this.#totalDirtyBytes(true) > total_max)
       return true;
     count.recountIndex = applied + RECOUNT_ENTRIES;
@@ -49,7 +49,7 @@ export class DirtyLimit {
     return false;
   }
 
-  /** Counting is slow, so a replica that has applied nothing keeps its cached count, unless `isExact`. */
+  /** Counting is slow, so a replica that has applied nothing new keeps its cached count, unless `isExact` is set. */
   #totalDirtyBytes(isExact: boolean): number {
     let total = 0;
     for (const [{ applied, machine }, count] of this.#counts) {

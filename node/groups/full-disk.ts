@@ -1,6 +1,6 @@
 /**
- * A node whose disk is nearly full transfers its leaderships to members that have room; when there are none, it refuses commands that take space. Without room
- * for another entry or vote, it neither leads nor votes nor follows until there is room again.
+ * Handles low disk space. The node transfers its leaderships to members that have space or, failing that, rejects
+ * commands that need space. If no further entry or vote fits, it stops leading, voting and following.
  */
 
 import type { Gossip } from '../network/gossip.js';
@@ -9,11 +9,10 @@ import type { GroupId } from '../raft/types.js';
 import type { WriteAheadLog } from '../storage/log.js';
 import type { Groups } from './groups.js';
 
-/** How often to check for room, ms. */
 const SPACE_POLL_MS = 100;
-/** Election timeouts between two attempts to transfer the leadership of a group: each attempt takes up to one, and commands wait meanwhile. */
+/** Election timeouts between attempts to transfer a leadership. Each attempt can block commands for one timeout. */
 const TRANSFER_BACKOFF_TIMEOUTS = 3;
-/** Messages that are ignored while there is no room, because following and voting need writes. */
+/** Peer messages that are ignored while the disk is full, because following and voting require writes. */
 const KINDS_REQUIRING_WRITES: ReadonlySet<string> = new Set(['append', 'vote_request', 'timeout_now']);
 
 export class DiskSpaceGuard {
@@ -22,9 +21,9 @@ export class DiskSpaceGuard {
   readonly #election_ms: number;
   readonly #isLowOnSpace: () => boolean;
   readonly #gossip: () => Gossip;
-  /** The last attempt to transfer each group: when it was, and the term in which this node led. */
+  /** The time and term of the last attempt to transfer each group's leadership. */
   readonly #lastTransfers = new Map<GroupId, { readonly term: number; readonly at: number }>();
-  /** Since when there has been no room, monotonic ms; null while there is. */
+  /** The monotonic time at which the disk became full; null while it has space. */
   #fullSince: number | null = null;
 
   constructor(
@@ -46,8 +45,8 @@ export class DiskSpaceGuard {
   }
 
   /**
-   * True when a group that this node leads has to refuse commands that take space. While a majority has room, another member is about to take over. Without
-   * such a majority, every command uses up space that commands need which free space.
+   * True if a group that this node leads must reject commands that need space. While a majority has space, another
+   * member is about to take over. Otherwise, each command would use up the space needed by commands that free space.
    */
   mustRejectCommands(raft: Pick<RaftGroup, 'id' | 'term' | 'isQuorum'>, now: number): boolean {
     const isLow = this.#isLowOnSpace();
@@ -61,12 +60,11 @@ export class DiskSpaceGuard {
     return this.isFull || hasTransferFailed;
   }
 
-  /** True for a message that the node must not act on now. */
   shouldIgnore(kind: string): boolean {
     return KINDS_REQUIRING_WRITES.has(kind) && this.isFull;
   }
 
-  /** Transfers leaderships. When there is no room at all and no member takes them, it resigns. Called at the end of each turn. */
+  /** Called after each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. */
   poll(now: number): void {
     this.#handleLowSpace(now);
     if (!this.isFull) this.#fullSince = null;
@@ -92,7 +90,7 @@ export class DiskSpaceGuard {
     }
   }
 
-  /** Earliest next turn, monotonic ms: while the disk is full, there is little to do in one. */
+  /** Returns the earliest monotonic time of the next loop iteration. With a full disk there is little to do. */
   earliestWakeTime(now: number): number {
     return this.isFull ? now + SPACE_POLL_MS : 0;
   }

@@ -1,13 +1,13 @@
-/** Writes to the log on disk: the saves of all groups go into one batch. While a batch is being synced, the next one is collected (group commit). */
+/** Group commit: writes the pending writes of all Raft groups as one batch, and collects the next during the sync. */
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { EntryBatch } from '../raft/run.js';
 import type { LogLocation, WriteAheadLog, WriteBatch } from '../storage/log.js';
 
 export class GroupCommit {
-  /** The time until each batch was durable. */
+  /** The time that each write batch took to become durable. */
   readonly appendLatency = new DurationHistogram();
-  /** Bytes of the runs in each batch. */
+  /** The total size of the log entries in each write batch. */
   readonly batchBytes = new Histogram();
   readonly #log: WriteAheadLog;
   readonly #now: () => number;
@@ -15,13 +15,10 @@ export class GroupCommit {
   readonly #canAcknowledge: () => boolean;
   #isWriting = false;
   #onDrained: (() => void) | null = null;
-  /** Reports a durable batch, once the node may promise anything. */
+  /** Reports a durable write batch to its Raft groups. Deferred until `canAcknowledge` returns true. */
   #deferredReport: (() => void) | null = null;
 
-  /**
-   * Calls `wake` when a batch has become durable and there may be more to do. A durable batch is reported only while `mayPromise` returns true; when it becomes
-   * true, call `release`.
-   */
+  /** Durable batches are reported only while `canAcknowledge` is true. Call `release` when it becomes true. */
   constructor(log: WriteAheadLog, now: () => number, wake: () => void, canAcknowledge: () => boolean) {
     this.#log = log;
     this.#now = now;
@@ -29,7 +26,7 @@ export class GroupCommit {
     this.#canAcknowledge = canAcknowledge;
   }
 
-  /** Saves what these groups have to save, unless a batch is being written: then their saves go into the next one. */
+  /** Writes the groups' pending writes as one batch. If a batch is in flight, they wait for the next one. */
   writePending(groups: Iterable<RaftGroup>): void {
     if (this.#isWriting) return;
     const now = this.#now();
@@ -72,10 +69,7 @@ export class GroupCommit {
     report();
   }
 
-  /**
-   * Calls `done` once no batch is being written, or at once if the disk is full: the batch could wait for space
-   * forever. `pump` must not be called afterwards.
-   */
+  /** Waits for the write batch in flight, unless a full disk could block it forever. No writes may follow. */
   drain(done: () => void): void {
     if (this.#isWriting && this.#log.spaceStatus() !== 'full') this.#onDrained = done;
     else done();
@@ -83,7 +77,7 @@ export class GroupCommit {
 }
 
 function toLogBatch(batch: EntryBatch): WriteBatch['entryBatches'][number] {
-  // A run stays in memory at least until it is durable.
+  // An entry batch must stay in memory at least until it is durable.
   if (batch.bytes === null)
     throw new Error(
       `entry batch ${batch.first} of Raft group ${batch.group} was dropped from memory before it was written to disk`,

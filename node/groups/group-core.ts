@@ -1,4 +1,4 @@
-/** Makes the consensus core of a group from what was found on disk: its hard state, its log, and the checkpoint that replaces the rest of the log. */
+/** Creates a Raft group's consensus core from the hard state, log and checkpoint that were recovered from disk. */
 import type { Damage } from '../../protocol/node-state.js';
 import { readConfiguration } from '../raft/configuration.js';
 import { RaftGroup } from '../raft/group.js';
@@ -10,46 +10,44 @@ import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { EntryBatchHeader, RecoveredGroups, WriteAheadLog } from '../storage/log.js';
 import type { StateStore } from '../world/state-store.js';
 
-/** What recovery returns of a run besides its head. */
+/** An entry batch's header, plus the other fields that log recovery returns. */
 export interface RecoveredEntryBatch extends EntryBatchHeader {
   readonly time: number;
   readonly size: number;
   readonly configuration: Configuration | null;
 }
 
-/** Reads the head of a run for recovery. @throws RunError */
+/** Decodes the header fields of an entry batch for log recovery. @throws `EntryBatchError` */
 export function describeEntryBatch(bytes: Buffer): RecoveredEntryBatch {
   const batch = decodeEntryBatch(bytes);
   const { group, first, count, term, time, size } = batch;
   return { group, first, count, term, time, size, configuration: readConfiguration(batch) };
 }
 
-/** What was found on the disk of a node. */
 export interface RecoveredStorage {
   readonly store: StateStore;
-  /** The heads of the checkpoints in `store`. */
   readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointMetadata>;
   readonly log: WriteAheadLog;
   readonly recoveredLog: RecoveredGroups<RecoveredEntryBatch>;
-  /** What was damaged, and was begun anew. */
+  /** The stored data that was found corrupt at startup and was recreated empty. */
   readonly corruptions: readonly Damage[];
 }
 
-/** What all cores of a node start with. */
+/** The options shared by all Raft groups of a node. */
 export interface SharedRaftOptions {
   readonly self: NodeId;
-  /** The first members of the cluster: the configuration of every group before its first entry. */
+  /** The initial members of the cluster, which are every Raft group's configuration before its first entry. */
   readonly initialMembers: readonly NodeId[];
   readonly settings: RaftSettings;
   readonly random: RandomSource;
   readonly recoveredLog: RecoveredGroups<RecoveredEntryBatch>;
-  /** The heads of the checkpoints that replace the rest of the log. The state machines still have to load their rows. */
+  /** The metadata of the checkpoints that replace the compacted log. The state machines must still load their rows. */
   readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointMetadata>;
-  /** Groups of which this node has lost data: its replicas of them have no vote yet. */
+  /** The Raft groups for which this node has lost data. Its replicas of them cannot vote yet. */
   readonly repairing: readonly GroupId[];
 }
 
-/** The core of the group `id`. `order`: its number among all groups. `now`: monotonic ms. */
+/** `groupNumber` is the group's position among all Raft groups, and `now` is the monotonic time. */
 export function createRaftGroup(
   id: GroupId,
   groupNumber: number,

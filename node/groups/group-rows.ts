@@ -1,10 +1,10 @@
-/** The rows of one table of a group in the state store, for a table that reads rows only when they are wanted. */
+/** Reads the rows of one table of a Raft group from the state store, for tables that load rows on demand. */
 import type { GroupId } from '../raft/types.js';
 import type { ReadBudget } from '../services/read-cache.js';
 import type { StoredRows } from '../services/rows-below.js';
 import type { StoredRow } from '../world/state-store.js';
 
-/** Reads rows of groups by their whole keys. */
+/** Reads the stored rows of Raft groups by their full keys, including the table prefix. */
 export interface GroupRowSource {
   readRow(group: GroupId, key: Buffer): Buffer | undefined;
   rowsAfter(group: GroupId, key: Buffer): IterableIterator<StoredRow>;
@@ -16,7 +16,6 @@ export class GroupRows implements StoredRows {
   readonly #group: GroupId;
   readonly #prefix: Buffer;
 
-  /** `prefix`: the beginning of all keys of the table. */
   constructor(source: GroupRowSource, group: GroupId, prefix: Buffer, budget?: ReadBudget) {
     this.budget = budget;
     this.#source = source;

@@ -29,54 +29,49 @@ import { LeaderTasks, type LeaderTasksHost } from './leader-tasks.js';
 import { LogCache } from './log-cache.js';
 import { StateMachines, type StateMachinesHost } from './state-machines.js';
 
-/** Longest time for which a turn applies entries, ms: whoever asks, votes or sends heartbeats must not wait for a long replay. */
+/** Time limit per loop iteration for applying entries, so that a long replay cannot delay requests or heartbeats. */
 const APPLY_BUDGET_MS = 10;
-/** Groups that have no more entries than this to apply come first. */
+/** Raft groups with at most this many entries to apply are served first. */
 const SHORT_BACKLOG_ENTRIES = 100;
 
-/** What a node's groups are made from. */
 export interface GroupsOptions extends SharedRaftOptions {
-  /** Number of shards. */
   readonly shards: number;
-  /** Bytes of messages in memory. */
+  /** The node's memory budget in bytes. */
   readonly memory_budget: number;
-  /** True if clients must log in. Default: false. */
+  /** True if clients must authenticate. Default: false. */
   readonly hasLogins?: boolean;
-  /** Limits for the state machines. */
   readonly limits?: MachineLimits;
 }
 
-/** What groups need from their node. */
 export interface GroupsHost
   extends Pick<ReplicaHost, 'now' | 'wake' | 'readBatch' | 'wall' | 'spread' | 'findOutdated' | 'integrity'>,
     StateMachinesHost,
     LeaderTasksHost {}
 
-/** A replica has a new role, term or leader. */
 export interface RoleChange {
   readonly group: GroupId;
   readonly role: Role;
   readonly term: number;
   readonly leader: NodeId;
-  /** Why the replica gave up leadership, or ''. */
+  /** Why the replica stepped down as leader; '' if it did not. */
   readonly reason: string;
 }
 
 interface HostedReplica {
   readonly replica: Replica;
-  /** When the replica next has work unless an event comes first, monotonic ms. */
+  /** The monotonic time of the replica's next timed work. */
   dueAt: number;
 }
 
-/** The output of a turn. */
+/** The combined Raft output of all groups in one loop iteration. */
 export interface GroupsOutput {
   readonly messages: OutgoingMessage[];
   readonly changes: RoleChange[];
-  /** Members that need entries which are no longer in the log. */
+  /** The members that need a snapshot, because the entries that they lack were compacted. */
   readonly snapshots: { readonly group: GroupId; readonly to: NodeId }[];
-  /** Groups whose replica holds everything again that it can have acknowledged. */
+  /** The groups whose replica again holds every entry that it may have acknowledged. */
   readonly repaired: GroupId[];
-  /** True when a commit or applied index, a role or the sessions have changed. */
+  /** True if a commit index, an applied index, a role or the sessions have changed. */
   readonly hasProgress: boolean;
 }
 
@@ -84,7 +79,6 @@ export class Groups {
   readonly multiRaft: MultiRaft;
   readonly requiresLogin: boolean;
   readonly counts = new ServiceCounts();
-  /** Counts of commands and reads of all groups by outcome. */
   readonly commandCounts = new RequestCounts();
   readonly readCounts = new RequestCounts();
   readonly #slowest = new SlowestItems<SlowCommand>();
@@ -95,18 +89,16 @@ export class Groups {
   readonly #dirtyLimit: DirtyLimit;
   readonly coordination: Replica;
   readonly #tasks: LeaderTasks;
-  /** The term in which each group was transferred because this node stops. */
+  /** For each group, the term in which this stopping node transferred its leadership. */
   readonly #transferredInTerm = new Map<GroupId, number>();
   readonly #hosted: HostedReplica[] = [];
-  /** Groups with something to do. A turn looks only at these, because of many groups only a few are busy at a time. */
+  /** The replicas with pending work. A loop iteration visits only these, because most groups are idle at any time. */
   readonly #busyReplicas = new Set<HostedReplica>();
-  /** When there is something to do next in any group unless an event comes first, monotonic ms. May be too early, because deadlines move. */
+  /** The monotonic time of the next timed work in any group. It can be too early, because deadlines move. */
   #dueAt = 0;
-  /** True when this turn has sent a round of heartbeats. */
   #hasSentHeartbeats = false;
-  /** True when the next turn has to look at every group. */
   #isAllDue = false;
-  /** When each replica took its present role, monotonic ms. */
+  /** Each replica's current role, and the monotonic time at which it took that role. */
   readonly #roleSince = new Map<GroupId, { role: Role; at: number }>();
   #lastReadContext = 0;
   #hasProgress = true;
@@ -132,27 +124,26 @@ export class Groups {
     return this.#machines.services.locks;
   }
 
-  /** The map of the cluster, as this node has applied it. */
+  /** The cluster map, as of this node's applied index. */
   get clusterMap(): ClusterMap {
     return this.#machines.services.cluster;
   }
 
-  /** Users and their rights, as this node has applied them. */
+  /** The users and their permissions, as of this node's applied index. */
   get users(): UserService {
     return this.#machines.services.users;
   }
 
-  /** Names and versions of files, as this node has applied them. */
+  /** The file names and versions, as of this node's applied index. */
   get files(): FileService {
     return this.#machines.services.files;
   }
 
-  /** The messages of all shards. */
   messageStores(): MessageStore[] {
     return [...this.#machines.messageStores.values()].flat();
   }
 
-  /** The messages of one shard; empty for a group that has none. */
+  /** Returns the message stores of a shard; empty for the coordination group. */
   messageStoresOf(group: GroupId): readonly MessageStore[] {
     return this.#machines.messageStores.get(group) ?? [];
   }
@@ -169,13 +160,13 @@ export class Groups {
     return this.#replicas.values();
   }
 
-  /** True when this node has a part in the group. A replica that lost its log cannot tell from it whether it still has: then the map decides. */
+  /** True if this node is a member of the group. If the replica lost its log, the cluster map decides. */
   isMemberOf({ raft }: Replica): boolean {
     if (!raft.isMember || !raft.isRepairing) return raft.isMember;
     return this.clusterMap.placement(raft.id)?.replicas.includes(this.multiRaft.self) ?? true;
   }
 
-  /** True when these nodes are a majority in every group, as far as this node knows. */
+  /** True if these nodes form a majority in every Raft group, according to this node's state. */
   isQuorum(nodes: ReadonlySet<NodeId>): boolean {
     const isIncluded = (id: NodeId) => nodes.has(id);
     for (const { raft } of this.#replicas.values()) {
@@ -188,25 +179,23 @@ export class Groups {
     return true;
   }
 
-  /** The replicas of all shards. */
   *shards(): IterableIterator<Replica> {
     for (const replica of this.#replicas.values()) if (replica !== this.coordination) yield replica;
   }
 
-  /** The commands of the last hour that took longest, of all groups that this node led; and how long ago each was answered, ms. */
+  /** Returns the slowest commands of the last hour in the groups that this node led, with the age of each response. */
   slowCommands(): (Omit<SlowCommand, 'at'> & { readonly since_ms: number })[] {
     const now = this.#host.now();
     return this.#slowest.list(now).map(({ at, ...rest }) => ({ ...rest, since_ms: now - at }));
   }
 
-  /** How long a replica has had its role, ms. */
   roleDuration_ms(group: GroupId): number {
     return this.#host.now() - (this.#roleSince.get(group)?.at ?? this.#host.now());
   }
 
-  /** Why a group does not serve the queue or the key that a request names; undefined when it does, or when the request names none. */
+  /** Returns why the group does not serve the request's queue or key; undefined if it does, or none is named. */
   checkRouting(request: Pick<Envelope, 'group' | 'operation' | 'name' | 'body'>) {
-    // As long as the group is not loaded, it may hold messages of any queue.
+    // Until its state is loaded, a shard may hold messages of any queue.
     const messageCount = (queue: string) => {
       const [messages] = this.messageStoresOf(request.group);
       return this.replica(request.group)?.suspended ? 1 : (messages?.find(queue)?.size ?? 0);
@@ -215,9 +204,9 @@ export class Groups {
   }
 
   /**
-   * Transfers every leadership to the member that is the least behind, if possible among those that stay: when a target is gone before it has stood, the
-   * group waits for an election timeout. True while there is a leadership to transfer and a member to take it. A leadership that comes back stays here, because
-   * the other member stops as well.
+   * Transfers each leadership to the most up-to-date member, preferring one that is not stopping: if the target exits
+   * before it campaigns, the group waits for an election timeout. A leadership that returns is kept, because its target
+   * is stopping too. Returns true while a leadership and a target remain.
    */
   transferLeaderships(now: number, isStaying?: (id: NodeId) => boolean): boolean {
     let isTransferring = false;
@@ -233,10 +222,10 @@ export class Groups {
     return isTransferring;
   }
 
-  /** Applies committed entries. Returns true when more are left. */
+  /** Applies committed entries. Returns true if more are left. */
   apply(): boolean {
     const deadline = this.#host.now() + APPLY_BUDGET_MS;
-    // A replay takes seconds. Whoever asks for what another group has must not wait for its turn; and all need sessions and the map of the cluster.
+    // A replay takes seconds, so serve short backlogs first, and the coordination group, on which all shards depend.
     const urgent: HostedReplica[] = [];
     const backlogged: HostedReplica[] = [];
     for (const hosted of this.#busyReplicas) {
@@ -260,13 +249,13 @@ export class Groups {
       if (wasSuspended && !replica.suspended) this.onStateReplaced();
       this.#logCache.update(replica.raft);
     }
-    // Whoever had time in this turn, and needs more, comes last in the next one.
+    // Replicas that made progress and still have a backlog go last in the next loop iteration.
     for (const hosted of advanced) if (this.#busyReplicas.delete(hosted)) this.#busyReplicas.add(hosted);
     this.#logCache.trim(() => this.#groupsIdleFirst());
     return hasMore;
   }
 
-  /** Proposes what was queued, and what the watchers find due. */
+  /** Proposes the queued commands, and the entries of leader tasks that are due. */
   propose(now: number): void {
     this.#tasks.runNodeTasks(now);
     if (this.#isAllDue || now >= this.#dueAt)
@@ -282,7 +271,7 @@ export class Groups {
     this.#hasSentHeartbeats = this.multiRaft.nextRound !== nextRound;
   }
 
-  /** Takes the output of all cores, and passes on the results of reads and the runs to load. */
+  /** Collects the output of all busy Raft groups, delivers read results, and starts loading requested entry batches. */
   takeOutput(): GroupsOutput {
     const messages: OutgoingMessage[] = [];
     const changes: RoleChange[] = [];
@@ -307,17 +296,15 @@ export class Groups {
     return { messages, changes, snapshots, repaired, hasProgress };
   }
 
-  /** True when there is something to do in this turn. */
   get isBusy(): boolean {
     return this.#busyReplicas.size > 0;
   }
 
-  /** The cores that have something to do in this turn. */
   *busyGroups(): IterableIterator<RaftGroup> {
     for (const { replica } of this.#busyReplicas) yield replica.raft;
   }
 
-  /** Monotonic time at which something is due. Called at the end of each turn: the next one does not look at groups with nothing left to do. */
+  /** Called at the end of each loop iteration. Marks finished groups idle, and returns the next monotonic deadline. */
   deadline(): number {
     const now = this.#host.now();
     for (const hosted of this.#busyReplicas) {
@@ -326,7 +313,7 @@ export class Groups {
       this.#dueAt = Math.min(this.#dueAt, hosted.dueAt, replica.raft.deadline());
       if (!replica.hasWork) this.#busyReplicas.delete(hosted);
     }
-    // A round moves the deadlines of all groups that are led here: a node at rest would wake for the old ones.
+    // A heartbeat round moves the deadlines of all groups led here. Recompute, or an idle node would wake early.
     if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.nextHeartbeatAt))
       this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multiRaft.nextTickAt);
     return this.#isAllDue
@@ -370,19 +357,19 @@ export class Groups {
     return [...this.#hosted].sort((a, b) => isBusy(a) - isBusy(b)).map(({ replica }) => replica.raft);
   }
 
-  /** Empties the state of a group that is about to get another one. Meanwhile its replica applies and answers nothing. */
+  /** Discards a group's state before it is replaced. Until then, the replica applies and serves nothing. */
   discardState(replica: Replica): void {
     if (replica === this.coordination) this.#tasks.resetRevokers();
     replica.suspend(this.#machines.reset(replica.raft.id));
   }
 
-  /** The state of a group was replaced: everything that is derived from it has to be told anew. */
+  /** Called after a group's state was replaced, so that everything derived from that state is refreshed. */
   onStateReplaced(): void {
     this.#hasProgress = true;
     this.#tasks.onStateReplaced();
   }
 
-  /** Something may be due in any group. */
+  /** Makes the next loop iteration visit every Raft group, including idle ones. */
   markAllDue(): void {
     this.#isAllDue = true;
   }

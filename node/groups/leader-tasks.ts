@@ -1,4 +1,4 @@
-/** Runs the background tasks of leaders (leader/) for all replicas of a node, and notifies them of changes in `c`. */
+/** Runs the background tasks of leaders for all replicas, and notifies them of changes in the coordination group. */
 import { FencePruner } from '../leader/fence-floor.js';
 import { IsolationGuard } from '../leader/out-of-touch.js';
 import { CronPlanner, type ProblemReporter } from '../leader/planner.js';
@@ -9,11 +9,11 @@ import type { Replica, ReplicaHost } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions.js';
 import type { UserChange, UserService } from '../services/users/users.js';
 
-/** Delay before the tasks of a Raft group run again after one of them has thrown, ms. */
+/** Delay before a Raft group's leader tasks run again after one of them has thrown. */
 const TASK_RETRY_MS = 1000;
 
 export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
-  /** These users were changed or removed. Null: any user may have been. */
+  /** Called with the users that were changed or removed; null if any user may have changed. */
   onUsersChanged?(users: ReadonlySet<string> | null): void;
   readonly onScheduleProblem?: ProblemReporter;
 }
@@ -28,7 +28,7 @@ interface HostedGroups extends SessionsProvider {
 
 interface ReplicaTasks {
   readonly tasks: readonly { onIterationEnd(now: number): void; deadline(): number }[];
-  /** The tasks do not run before this monotonic time, ms. */
+  /** The tasks do not run before this monotonic time. */
   notBefore: number;
 }
 
@@ -40,7 +40,7 @@ export class LeaderTasks {
   readonly #byReplica = new Map<Replica, ReplicaTasks>();
   readonly #sweepers: SessionSweeper[] = [];
   readonly #revokers: PermissionRevoker[] = [];
-  /** Changes of users in the entry of `c` that is being applied. */
+  /** The user changes made by the coordination group's entry that is being applied. */
   readonly #userChanges: UserChange[] = [];
 
   constructor(groups: HostedGroups, election_ms: number, host: LeaderTasksHost) {
@@ -82,7 +82,7 @@ export class LeaderTasks {
     }
   }
 
-  /** When to call `run` for the replica again, monotonic ms. */
+  /** Returns the monotonic time at which to call `run` for the replica again. */
   deadline(replica: Replica): number {
     const { tasks, notBefore } = this.#byReplica.get(replica) as ReplicaTasks;
     let deadline = Number.POSITIVE_INFINITY;
@@ -91,7 +91,7 @@ export class LeaderTasks {
   }
 
   onUserChanged(change: UserChange): void {
-    // After a replay, leaders and connections are checked against all users.
+    // Skip changes during a replay, because leaders and connections are checked against all users afterwards.
     if (!this.#groups.coordination.suspended) this.#userChanges.push(change);
   }
 
@@ -103,7 +103,7 @@ export class LeaderTasks {
     if (this.#userChanges.length > 0) this.#publishUserChanges(this.#userChanges.splice(0));
   }
 
-  /** Must be called when the state of `c` is discarded. */
+  /** Must be called when the coordination group's state is discarded. */
   resetRevokers(): void {
     for (const revoker of this.#revokers) revoker.reset();
   }
@@ -129,7 +129,7 @@ export class LeaderTasks {
     this.#host.onUsersChanged?.(new Set(changes.map(({ user }) => user)));
   }
 
-  /** The lowest fencing token that any client can have, as far as this node knows. */
+  /** Returns the lowest fencing token that any client can hold, according to this node's state. */
   #lowestFence(): number {
     const { suspended, applied, machine } = this.#groups.coordination;
     return suspended ? 0 : machine.fences.floor(applied + 1);

@@ -1,25 +1,24 @@
-/** Limits the bytes of logs in memory: all groups of a node share one limit. */
+/** Limits the memory for cached log entries. All Raft groups of a node share one limit. */
 import type { RaftGroup } from '../raft/group.js';
 
 export class LogCache {
   readonly #bytes_max: number;
-  /** Bytes of each log in memory when it was last looked at. */
+  /** The cached bytes of each group's log, as of its last `update`. */
   readonly #bytesByGroup = new Map<RaftGroup, number>();
-  /** Their sum. */
   #totalBytes = 0;
 
   constructor(bytes_max: number) {
     this.#bytes_max = bytes_max;
   }
 
-  /** A group has had an event, so more of its log may be in memory. */
+  /** Recounts a group's cached log bytes. Called after each event that may have increased them. */
   update(group: RaftGroup): void {
     const { cachedBytes } = group.log;
     this.#totalBytes += cachedBytes - (this.#bytesByGroup.get(group) ?? 0);
     this.#bytesByGroup.set(group, cachedBytes);
   }
 
-  /** Drops runs from memory until all logs together keep to the limit. The first groups lose theirs first. */
+  /** Evicts entry batches until the total is within the limit, starting with the first of `groups`. */
   trim(groups: () => Iterable<RaftGroup>): void {
     if (this.#totalBytes <= this.#bytes_max) return;
     for (const group of groups()) {

@@ -18,18 +18,17 @@ import { Tables } from '../services/tables.js';
 import type { UserChange } from '../services/users/users.js';
 import { type GroupRowSource, GroupRows } from './group-rows.js';
 
-/** The share of the memory budget for rows that paged tables have read from the state store. */
+/** The fraction of the memory budget for rows that paged tables have read from the state store. */
 const READ_CACHE_FRACTION = 1 / 16;
 
 export interface StateMachinesHost extends GroupRowSource {
-  /** Called when a version of a file was removed. */
   onFileVersionRemoved(version: VersionRow): void;
 }
 
 export class StateMachines {
-  /** The services of `c`. `reset` replaces them. */
+  /** The services of the coordination group. `reset` replaces them. */
   services: CoordinationMachine;
-  /** For each shard, the messages of its queues and the values of its keys. */
+  /** For each shard, the stores of its queue messages and of its key values. */
   readonly messageStores = new Map<GroupId, readonly MessageStore[]>();
   readonly #limits: MachineLimits;
   readonly #counts: ServiceCounts;

@@ -1,7 +1,7 @@
 /**
- * Comparisons of replicas. The leader proposes a digest entry periodically and on demand. Each replica sends its
- * digest to all others and evaluates the result itself, so a known difference survives a change of leader. Only the
- * leader acts on a difference: it repeats the comparison, and has one replica at a time rebuilt (verdict.ts).
+ * Compares the replicas of each Raft group. The leader proposes a digest entry periodically and on demand. Each replica
+ * sends its state digest to all others and evaluates the result, so a known difference survives a leader change. Only
+ * the leader acts on a difference: it repeats the comparison and rebuilds one replica at a time.
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
@@ -16,60 +16,53 @@ import { ReplicaDigester } from './digests.js';
 import { type IntegrityHost, otherMembers } from './host.js';
 import { compareDigests, replicaToRebuild, updateDifference } from './verdict.js';
 
-/** A replica that applies a digest entry later than this is catching up, and computes no digest; cluster ms. */
+/** A replica that applies a digest entry this late (in cluster time) is catching up, and computes no digest. */
 const DIGEST_ENTRY_AGE_MS_MAX = 30_000;
-/** After its own digest, a replica waits for the others this long, plus twice the time that its own one took; ms. */
+/** After computing its digest, a replica waits for its peers' digests this long, plus twice its computing time. */
 const PEER_DIGEST_WAIT_MS = 5000;
-/** Delay before a proposal is retried, and first delay before a difference is checked again, ms. */
+/** Delay before a digest entry is proposed again, and initial backoff for rechecking replicas that differ. */
 const RETRY_MS = 1000;
-/** A difference is checked again with exponential backoff up to this interval, ms. */
 const RECHECK_BACKOFF_MS_MAX = 900_000;
-/** The interval of a group is at least this many times the duration of its digest. */
+/** The interval between comparisons of a Raft group is at least this multiple of the digest's computing time. */
 const INTERVAL_FACTOR_MIN = 50;
-/** The digest version by which a replica reports that it has no digest. */
 const VERSION_NO_DIGEST = 0;
 
 type ComparisonCallback = (error: ConcordError | null, result: ComparisonResult | null) => void;
 
-/** The digests as of one entry. */
+/** The state digests that the replicas of a Raft group computed at one log index. */
 interface DigestRound {
   readonly index: number;
-  /** null: that member has no digest, or one of another version. */
+  /** A null value means that the member has no digest, or a digest of another version. */
   readonly digests: Map<NodeId, TableHashes | null>;
-  /** When this replica applied the entry, and until when it waits for other digests; monotonic ms. */
   startedAt: number | undefined;
   closesAt: number;
-  /** How long this replica's digest took, ms. */
   computing_ms: number;
 }
 
 interface ComparisonState {
   readonly replica: Replica;
   round: DigestRound | undefined;
-  /** Index of the last round that was closed. */
   lastClosedIndex: number;
   difference: ReplicaDifference | undefined;
-  /** On the leader: the previous result in its current term. */
+  /** On the leader: the previous comparison result, which counts only within the same term. */
   previous: { readonly term: number; readonly result: ComparisonResult } | undefined;
-  /** When the next comparison is due, monotonic ms. */
   nextComparisonAt: number;
   recheck_ms: number;
-  /** Requests that wait for a comparison after entry `after`. */
+  /** Operator requests, each waiting for a comparison at a log index above `afterIndex`. */
   requests: { readonly afterIndex: number; readonly deadline: number; readonly respond: ComparisonCallback }[];
 }
 
 export class ReplicaComparer {
-  /** Comparisons of two or more replicas since the node was started. */
+  /** Number of comparisons of two or more replicas since the node started. */
   completedCount = 0;
   readonly #host: IntegrityHost;
   readonly #interval_ms: number;
   readonly #stoppedPeers: (group: GroupId) => readonly NodeId[];
   readonly #digester: ReplicaDigester;
   readonly #groups = new Map<GroupId, ComparisonState>();
-  /** Nothing is due before this monotonic time, ms. */
   #nextCheckAt = 0;
 
-  /** `interval_ms`: 0 disables periodic comparisons. */
+  /** An `interval_ms` of 0 disables periodic comparisons. */
   constructor(host: IntegrityHost, interval_ms: number, stoppedPeers: (group: GroupId) => readonly NodeId[]) {
     this.#host = host;
     this.#interval_ms = interval_ms || Number.POSITIVE_INFINITY;
@@ -79,7 +72,7 @@ export class ReplicaComparer {
     );
     const replicas = [...host.groups.replicas()];
     for (const [i, replica] of replicas.entries()) {
-      // The first comparisons are spread over the second half of the interval.
+      // Stagger the Raft groups' first comparisons over the second half of the interval.
       const nextComparisonAt = host.now() + this.#interval_ms * (0.5 + (0.5 * i) / replicas.length);
       const initial = { round: undefined, difference: undefined, previous: undefined };
       this.#groups.set(replica.raft.id, {
@@ -97,7 +90,7 @@ export class ReplicaComparer {
     return this.#groups.get(group)?.difference;
   }
 
-  /** Compares the replicas of a group that this node leads. `deadline`: monotonic ms. @throws ConcordError */
+  /** Compares the replicas of a Raft group that this node leads. `deadline` is monotonic ms. @throws ConcordError */
   requestComparison(replica: Replica, deadline: number, respond: ComparisonCallback): void {
     const { id, log, configuration } = replica.raft;
     const outdated = replica.findOutdated(RULES_V4);
@@ -111,7 +104,6 @@ export class ReplicaComparer {
     this.#schedule(id, 0);
   }
 
-  /** The replica has just applied a digest entry. */
   onDigestEntryApplied(replica: Replica, { index, time }: LogPosition): void {
     const group = this.#groups.get(replica.raft.id);
     const round = group && replica.time - time < DIGEST_ENTRY_AGE_MS_MAX ? getOrStartRound(group, index) : undefined;
@@ -127,7 +119,7 @@ export class ReplicaComparer {
     this.#nextCheckAt = 0;
   }
 
-  /** The group has a new leader, which may be able to repair a difference that the previous one could not. */
+  /** Rechecks a known difference, because the new leader may be able to repair what the previous one could not. */
   onLeaderChanged(id: GroupId): void {
     const group = this.#groups.get(id);
     this.#nextCheckAt = 0;
@@ -136,7 +128,7 @@ export class ReplicaComparer {
     this.#schedule(id, RETRY_MS);
   }
 
-  /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
+  /** Returns the monotonic time at which the next call is due. */
   onIterationEnd(now: number): number {
     const digestsAt = this.#digester.isIdle ? Number.POSITIVE_INFINITY : this.#digester.onIterationEnd(now);
     if (now >= this.#nextCheckAt) {
@@ -170,7 +162,7 @@ export class ReplicaComparer {
     this.#host.notifyChanged();
   }
 
-  /** Returns when the group needs attention again, monotonic ms. */
+  /** Returns the monotonic time at which this Raft group must be checked again. */
   #advanceGroup(group: ComparisonState, now: number): number {
     const { replica } = group;
     if (group.round !== undefined && (now >= group.round.closesAt || this.#hasAllDigests(replica, group.round)))
@@ -179,7 +171,7 @@ export class ReplicaComparer {
     const isRunning = group.round?.startedAt !== undefined;
     if (replica.raft.isLeader && !isRunning && now >= group.nextComparisonAt) {
       group.nextComparisonAt = now + RETRY_MS;
-      // Periodic comparisons take turns, to limit their load.
+      // Periodic comparisons run one at a time, to limit their load.
       const isUrgent = group.requests.length > 0 || group.difference !== undefined;
       const canCompare = replica.raft.isEstablishedLeader && !replica.suspended;
       const hasPeers = otherMembers(replica, this.#host.self).length > 0;
@@ -227,7 +219,7 @@ export class ReplicaComparer {
     else if (wasDifferent && group.difference === undefined)
       this.#host.logEvent('replicas agree', { group: raft.id, index });
     if (raft.isLeader) this.#repair(group, result);
-    // A replica that was busy is compared again soon, or a busy group might never be checked.
+    // If a replica was too busy to compute a digest, retry soon. Otherwise a busy group might never be checked.
     const needsRecheck = group.difference !== undefined || digests.size > usable.size;
     const delay_ms = needsRecheck ? Math.min(group.recheck_ms, this.#interval_ms) : this.#interval_ms;
     const idle_ms = group.difference === undefined ? INTERVAL_FACTOR_MIN * computing_ms : 0;
@@ -249,7 +241,7 @@ export class ReplicaComparer {
     const sources = result.majority.filter((member) => previous.result.majority.includes(member));
     this.#host.logEvent('rebuild requested', { group: id, node, sources });
     this.#host.send(node, { kind: 'rebuild', group: id, term, sources });
-    // The next replica needs two new comparisons, by which time this one has reported that it is stopped.
+    // Require two new comparisons before the next rebuild. By then this node will have reported its stopped replica.
     group.previous = undefined;
     group.recheck_ms = RETRY_MS;
   }
@@ -262,7 +254,7 @@ export class ReplicaComparer {
   }
 }
 
-/** The round for that entry, which supersedes any earlier round; undefined if it is superseded or closed itself. */
+/** Returns the round for `index`, replacing any earlier round, or undefined if `index` is superseded or closed. */
 function getOrStartRound(group: ComparisonState, index: number): DigestRound | undefined {
   if (index <= group.lastClosedIndex || index < (group.round?.index ?? 0)) return undefined;
   if (group.round?.index !== index)

@@ -1,7 +1,7 @@
 /**
- * Computes the digest of a replica as of a digest entry. The replica begins a checkpoint at exactly that entry and
+ * Computes a replica's state digest at a digest entry. The replica starts a checkpoint at exactly that entry and
  * continues to apply entries. Once the checkpoint is flushed, its rows are read from a snapshot of the state store and
- * hashed in small slices, so the event loop is never blocked.
+ * hashed in small slices, so that the event loop is never blocked.
  */
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
@@ -10,22 +10,22 @@ import type { StateDigest, TableHashes } from '../services/digest.js';
 import type { RowReader } from '../world/state-store.js';
 import type { IntegrityHost } from './host.js';
 
-/** Maximum time for which a replica pauses at a digest entry until its previous checkpoint is flushed, ms. */
+/** Maximum time that a replica pauses at a digest entry while its previous checkpoint is being flushed. */
 const PAUSE_MS_MAX = 250;
-/** One slice of this size is hashed every SLICE_MS, on the whole node: at most 16 MB/s. */
+/** The node hashes one slice of this size every `SLICE_INTERVAL_MS`, which limits hashing to 16 MB/s. */
 const SLICE_BYTES = 32 << 10;
 const SLICE_INTERVAL_MS = 2;
-/** Digests that a node computes concurrently. Each holds a reader of the state store. */
+/** Limits the digests in progress on a node, because each holds a state store reader open. */
 const CONCURRENT_DIGESTS_MAX = 16;
 
-/** Receives a digest, or null if the replica could not compute one. */
+/** Receives a replica's state digest, or null if the replica could not compute it. */
 export type DigestCallback = (replica: Replica, index: number, tables: TableHashes | null) => void;
 
 interface DigestJob {
   readonly replica: Replica;
   readonly index: number;
   readonly digest: StateDigest;
-  /** Until the checkpoint has begun: the end of the replica's pause, monotonic ms. */
+  /** When the replica stops waiting for its checkpoint to start, in monotonic ms. Undefined once it has started. */
   pausedUntil: number | undefined;
   reader: RowReader | undefined;
 }
@@ -45,7 +45,7 @@ export class ReplicaDigester {
     return this.#jobs.size === 0;
   }
 
-  /** The replica has just applied the digest entry at `index`. An earlier digest of its group is cancelled. */
+  /** Starts a digest at the entry `index`, which was just applied. Cancels any earlier digest of the Raft group. */
   start(replica: Replica, index: number): void {
     const { id: group } = replica.raft;
     this.#jobs.get(group)?.reader?.close();
@@ -56,7 +56,7 @@ export class ReplicaDigester {
     else if (!this.#tryStartCheckpoint(job)) replica.pause(pausedUntil);
   }
 
-  /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
+  /** Returns the monotonic time at which the next call is due. */
   onIterationEnd(now: number): number {
     let next = Number.POSITIVE_INFINITY;
     for (const job of [...this.#jobs.values()]) {
@@ -102,7 +102,7 @@ export class ReplicaDigester {
       }
       this.#nextSliceAt = now + Math.max(1, (SLICE_INTERVAL_MS * bytes) / SLICE_BYTES);
       if (rows.length === 0) this.#finishJob(job, job.digest.finish());
-      // The job moves to the end, so that a large group does not delay the digests of small ones.
+      // Move the job to the end of the queue, so that a large Raft group does not delay the digests of small ones.
       else if (this.#jobs.delete(job.replica.raft.id)) this.#jobs.set(job.replica.raft.id, job);
     } catch (error) {
       this.#finishJob(job, null);

@@ -1,4 +1,4 @@
-/** What the modules in this directory need from their node. */
+/** The node services that the integrity checks (replica comparison, stopped replicas and rebuilds) depend on. */
 import type { Message } from '../../protocol/messages.js';
 import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
@@ -10,23 +10,21 @@ export interface IntegrityHost {
   readonly self: NodeId;
   readonly groups: Groups;
   readonly storage: StateStorage;
-  /** Monotonic time, ms. */
   now(): number;
-  /** The node's status may have changed, or there is work for the next loop iteration. */
+  /** Signals that the node's status may have changed, or that the next loop iteration has work. */
   notifyChanged(): void;
-  /** Writes a line to the node's log. */
   logEvent(event: string, fields: Readonly<Record<string, unknown>>): void;
-  /** Connected members whose release supports the messages of this directory. */
+  /** Returns the connected members whose release supports the integrity messages. */
   peers(): NodeId[];
-  /** True for a connected member whose release does not support them. */
+  /** Returns true if the member is connected but its release does not support the integrity messages. */
   isOutdated(peer: NodeId): boolean;
-  /** Sends a message to one of `peers()`. A message to any other node is dropped. */
+  /** Sends a message to a connected member that supports the integrity messages. Otherwise drops the message. */
   send(to: NodeId, message: Message): void;
   /** Stops the node because of a disk error or corruption. */
   fatal(error: Error): void;
 }
 
-/** The other voters and learners of a replica's Raft group. */
+/** Returns the other voters and learners of a replica's Raft group. */
 export function otherMembers({ raft }: Replica, self: NodeId): NodeId[] {
   return allMembers(raft.configuration).filter((id) => id !== self);
 }

@@ -1,4 +1,4 @@
-/** Contains software faults on a node: routes events, messages and admin requests to the modules of this directory. */
+/** Limits the effect of software bugs on a node. Routes events and messages to replica recovery and comparison. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message } from '../../protocol/messages.js';
 import type { GroupState } from '../../protocol/node-state.js';
@@ -12,13 +12,13 @@ import type { SkippedEntries } from './skipped-entries.js';
 import type { StateCopier } from './state-copy.js';
 import { ReplicaRecovery } from './stopped-replicas.js';
 
-/** At most one exception of a request is logged in this time, ms: a client could otherwise flood the log. */
+/** At most one request exception is logged per interval, because a client could otherwise flood the log. */
 const ERROR_LOG_INTERVAL_MS = 1000;
 
 export class IntegrityManager {
   readonly recovery: ReplicaRecovery;
   readonly comparer: ReplicaComparer;
-  /** Exceptions that have failed a request since the node was started. */
+  /** Number of requests that have failed with an unexpected exception since the node started. */
   internalErrors = 0;
   readonly #host: IntegrityHost;
   readonly #skipped: SkippedEntries;
@@ -31,7 +31,7 @@ export class IntegrityManager {
     this.comparer = new ReplicaComparer(host, compareInterval_ms, (group) => this.recovery.stoppedPeers(group));
   }
 
-  /** Reports an exception that has not changed any replicated state. Returns the error for the request that caused it. */
+  /** Reports an exception that changed no replicated state, and returns the error for the request that caused it. */
   reportException(action: string, error: unknown): ConcordError {
     const { self } = this.#host;
     if (!isContainable(error)) {
@@ -46,13 +46,13 @@ export class IntegrityManager {
     return new ConcordError('INTERNAL', `${action} failed on ${self} because of a bug in Concord: ${errorText(error)}`);
   }
 
-  /** The fields that a replica's status has only while something is wrong. */
+  /** Returns the status fields that a replica has only while it is stopped or differs from its peers. */
   statusOf({ raft, stopped }: Replica): Pick<GroupState, 'stopped' | 'differs'> {
     const differs = this.comparer.differenceOf(raft.id);
     return { ...(stopped && { stopped }), ...(differs && { differs }) };
   }
 
-  /** Skips the entry at which all replicas of a group have stopped. `done` is called once that is durable here. */
+  /** Skips the entry at which all replicas of a Raft group have stopped. Calls `done` once the skip is durable. */
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void {
     const entry = this.recovery.entryToSkip(replica, index, force);
     const added = this.#skipped.add([entry], () => {
@@ -62,7 +62,7 @@ export class IntegrityManager {
     if (added.length === 0) done(entry);
   }
 
-  /** A link to a member has come up. Must be called before any Raft message is sent over it (skipped-entries.ts). */
+  /** Sends the list of skipped log entries to a member. On a new link, this must precede every Raft message. */
   sendSkippedEntries(peer: NodeId): void {
     const entries = [...this.#skipped.all];
     if (entries.length > 0) this.#host.send(peer, { kind: 'skipped', entries });
@@ -98,7 +98,7 @@ export class IntegrityManager {
     }
   }
 
-  /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
+  /** Returns the monotonic time at which the next call is due. */
   onIterationEnd(now: number): number {
     return Math.min(this.recovery.onIterationEnd(now), this.comparer.onIterationEnd(now));
   }
@@ -107,7 +107,7 @@ export class IntegrityManager {
     for (const [group, index] of this.#skipped.add(entries, () => this.#broadcastSkipped()))
       this.#withReplica(group, (replica) => {
         this.#host.logEvent('skip received', { group, index, from });
-        // The entry was skipped with --force while this node was down, after it had been applied here.
+        // This node applied the entry and then went down, and an operator skipped the entry with --force.
         if (replica.applied >= index) this.recovery.scheduleRebuild(replica, [from]);
       });
   }

@@ -1,7 +1,7 @@
 /**
- * Log entries that an operator has skipped. Every node persists the whole list and sends it first on every new link.
- * A member that was down, or that joins later, therefore learns of a skipped entry before it learns that the entry is
- * committed, and skips it even if it runs a release in which the entry no longer throws.
+ * Log entries that an operator has skipped. Every node persists the whole list and sends it first on every new link. A
+ * member that was down or joins later therefore learns of the skip before it learns that the entry is committed, and
+ * skips the entry even if it no longer throws in that member's release.
  */
 import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
 import type { SkippedEntry } from '../storage/identity.js';
@@ -32,7 +32,7 @@ export class SkippedEntries {
     return this.#durableKeys.has(keyOf(entry));
   }
 
-  /** Adds entries, and returns those that are new. If there are any, `saved` is called once they are durable. */
+  /** Adds entries and returns the new ones. If any are new, calls `onSaved` once they are durable. */
   add(entries: readonly SkippedEntry[], onSaved: () => void): SkippedEntry[] {
     const merged = trimToLimit([
       ...new Map([...this.#entries, ...entries].map((entry) => [keyOf(entry), entry])).values(),
@@ -54,7 +54,7 @@ function keyOf(entry: SkippedEntry): string {
   return entry.join(' ');
 }
 
-/** Drops the oldest entries of the groups that have the most. The result does not depend on the order of arrival. */
+/** Drops the oldest skipped entries of the Raft groups that have the most, regardless of the order of arrival. */
 function trimToLimit(entries: readonly SkippedEntry[]): SkippedEntry[] {
   const counts = new Map<string, number>();
   const ranked = entries

@@ -1,7 +1,7 @@
 /**
- * Saves the checkpoint of a replica to a file before a rebuild replaces it, as evidence for a bug report. The file has
- * the length of the checkpoint's head (u32, big-endian), the head, and the rows in the format of world/packed-rows.ts.
- * A node keeps the first and the latest copy of each group, so that repeated rebuilds cannot fill the disk.
+ * Saves a replica's checkpoint to a file before a rebuild replaces it, as evidence for a bug report. The file contains
+ * the length of the checkpoint metadata (u32, big-endian), the metadata, and the rows in `RowPacker` format. A node
+ * keeps only the first and the latest copy per Raft group, so that repeated rebuilds cannot fill the disk.
  */
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
@@ -9,7 +9,7 @@ import { type AsyncStep, runInSeries } from '../world/done.js';
 import type { StateStore } from '../world/state-store.js';
 import type { Callback, File, FileSystem } from '../world/world.js';
 
-/** `done` gets the path of the copy. */
+/** Copies a checkpoint to a file, and passes the file's path to `done`. */
 export type StateCopier = (group: string, metadata: CheckpointMetadata, done: Callback<string>) => void;
 
 export function createStateCopier(files: FileSystem, store: StateStore, dataDirectory: string): StateCopier {

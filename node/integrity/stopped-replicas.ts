@@ -1,8 +1,8 @@
 /**
- * Recovery of replicas that a software fault has stopped (replicas/stop.ts). A stopped replica keeps its log and its
- * vote, and polls the other replicas of its group. If one of them has the state that it lacks, it transfers its
- * leadership, saves a copy of its checkpoint and installs that replica's snapshot. If all of them have stopped at the
- * same entry, it waits until an operator skips that entry.
+ * Recovers replicas that a software fault has stopped. A stopped replica keeps its log and its vote, and polls the
+ * other replicas of its Raft group. If one of them has the state that it lacks, it transfers its leadership, saves a
+ * copy of its checkpoint and installs that replica's snapshot. If all replicas have stopped at the same entry, they
+ * wait until an operator skips that entry.
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
@@ -16,52 +16,46 @@ import { type IntegrityHost, otherMembers } from './host.js';
 import type { SkippedEntries } from './skipped-entries.js';
 import type { StateCopier } from './state-copy.js';
 
-/** Interval at which a stopped replica polls the other replicas, ms. */
 const PEER_POLL_INTERVAL_MS = 250;
-/** A report of another replica is ignored once it is this old, ms. */
 const PEER_REPORT_TTL_MS = 2000;
 /**
- * Backoff between rebuilds of one replica, ms: the next snapshot may have the same unreadable row, or the next entry
- * may hit the same bug. The backoff is reset when the replica has run for the maximum without a stop.
+ * Repeated rebuilds of a replica back off, because the next snapshot may contain the same unreadable row or the next
+ * entry may hit the same bug. The backoff resets once the replica has run for the maximum without stopping.
  */
 const BACKOFF_MS_MIN = 1000;
 const BACKOFF_MS_MAX = 600_000;
-/** Delay before a copy of the old state that has failed is retried, ms. */
 const STATE_COPY_RETRY_MS = 10_000;
 
 interface PeerReport extends MessageOf<'replica_state'> {
-  /** When the report arrived, monotonic ms. */
   readonly receivedAt: number;
 }
 
 interface RecoveryState {
   readonly replica: Replica;
   readonly stop: ReplicaStop;
-  /** The only members from which the replica may be rebuilt; undefined for any member. */
+  /** The only members from which the replica may be rebuilt. Undefined allows any member. */
   readonly sources: readonly NodeId[] | undefined;
   readonly reports: Map<NodeId, PeerReport>;
-  /** True until the state as of the previous entry is being restored. */
+  /** True until the replica starts reloading its state as of the entry before the failed one. */
   needsReload: boolean;
   copyStatus: 'due' | 'running' | 'done';
-  /** The member from which a snapshot was requested, or ''. */
+  /** The member from which a snapshot was requested, or '' if none was. */
   source: NodeId;
-  /** Monotonic times, ms. */
   nextPollAt: number;
   nextRebuildAt: number;
 }
 
 export class ReplicaRecovery {
-  /** Rebuilds since the node was started. */
   rebuildCount = 0;
   readonly #host: IntegrityHost;
   readonly #skipped: SkippedEntries;
   readonly #copyState: StateCopier;
   readonly #recoveries = new Map<GroupId, RecoveryState>();
-  /** Replicas that are to be stopped and rebuilt from these members as soon as they are running. */
+  /** Replicas with a wrong state, to be stopped as soon as they run, and the members to rebuild them from. */
   readonly #pendingRebuilds = new Map<Replica, readonly NodeId[]>();
-  /** By group, the current backoff and when the last rebuild began, ms. */
+  /** The current rebuild backoff of each Raft group, and when its last rebuild started. */
   readonly #backoffs = new Map<GroupId, { readonly ms: number; readonly at: number }>();
-  /** By group and member, when the member last reported that its replica is stopped, monotonic ms. */
+  /** For each Raft group and member, when the member last reported its replica as stopped, in monotonic ms. */
   readonly #peerStopTimes = new Map<GroupId, Map<NodeId, number>>();
 
   constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: StateCopier) {
@@ -70,14 +64,13 @@ export class ReplicaRecovery {
     this.#copyState = copyState;
   }
 
-  /** A replica has stopped. */
   onReplicaStopped(replica: Replica, error: unknown): void {
     const { raft, stopped: stop } = replica;
     if (stop === null) return;
     const now = this.#host.now();
     const { ms = 0, at = Number.NEGATIVE_INFINITY } = this.#backoffs.get(raft.id) ?? {};
     if (now > at + ms + BACKOFF_MS_MAX) this.#backoffs.delete(raft.id);
-    // Status and metrics still read the machine, and a half-changed one could throw.
+    // Status and metrics still read the state machine, and a partially updated one could throw.
     if (replica.suspended) this.#host.groups.discardState(replica);
     this.#recoveries.set(raft.id, {
       replica,
@@ -95,13 +88,12 @@ export class ReplicaRecovery {
     this.#host.notifyChanged();
   }
 
-  /** The replica's state is known to be wrong: stops the replica, and rebuilds it from one of `sources`. */
+  /** Stops a replica whose state is known to be wrong, and rebuilds it from one of `sources`. */
   scheduleRebuild(replica: Replica, sources: readonly NodeId[]): void {
     if (replica.stopped === null) this.#pendingRebuilds.set(replica, sources);
     this.#host.notifyChanged();
   }
 
-  /** A snapshot has replaced the state of a stopped replica. */
   onReplicaRebuilt(replica: Replica): void {
     const { id: group } = replica.raft;
     const recovery = this.#recoveries.get(group);
@@ -115,18 +107,17 @@ export class ReplicaRecovery {
     return this.#recoveries.get(group)?.source === member;
   }
 
-  /** Other members that have recently reported a stopped replica of the group. */
+  /** Returns the other members that have recently reported their replica of this Raft group as stopped. */
   stoppedPeers(group: GroupId): NodeId[] {
     const cutoff = this.#host.now() - PEER_REPORT_TTL_MS;
     return [...(this.#peerStopTimes.get(group) ?? [])].filter(([, at]) => at > cutoff).map(([id]) => id);
   }
 
-  /** True if the member has recently reported any stopped replica. */
   hasStoppedReplica(member: NodeId): boolean {
     return [...this.#peerStopTimes.keys()].some((group) => this.stoppedPeers(group).includes(member));
   }
 
-  /** Responds to the poll of a stopped replica. `isTrusted`: this replica is not known to differ from a majority. */
+  /** Responds to a stopped replica's poll. `isTrusted` is false if the local replica differs from a majority. */
   onPoll(from: NodeId, { raft, stopped, readableIndex }: Replica, isTrusted: boolean): void {
     const peers = this.#peerStopTimes.get(raft.id) ?? new Map<NodeId, number>();
     this.#peerStopTimes.set(raft.id, peers.set(from, this.#host.now()));
@@ -143,7 +134,7 @@ export class ReplicaRecovery {
     const recovery = this.#recoveries.get(report.group);
     if (recovery === undefined) return;
     recovery.reports.set(from, { ...report, receivedAt: this.#host.now() });
-    // Clients wait for as long as a stopped replica leads.
+    // Clients are blocked for as long as a stopped replica is the leader.
     this.#transferLeadership(recovery);
   }
 
@@ -154,10 +145,7 @@ export class ReplicaRecovery {
       checkpoints.request(group, index, () => snapshotSender.start(group, from, true));
   }
 
-  /**
-   * The entry that an operator wants to skip, if that is safe: no replica has applied it.
-   * @throws ConcordError INVALID
-   */
+  /** Returns the entry that an operator wants to skip. @throws ConcordError INVALID if skipping it is unsafe */
   entryToSkip(replica: Replica, index: number, force: boolean): SkippedEntry {
     const { self } = this.#host;
     const { id: group } = replica.raft;
@@ -180,7 +168,7 @@ export class ReplicaRecovery {
     throw reject(`${names} may have applied it; start ${names}, or use --force, which can undo acknowledged commands`);
   }
 
-  /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
+  /** Returns the monotonic time at which the next call is due. */
   onIterationEnd(now: number): number {
     for (const replica of this.#pendingRebuilds.keys()) {
       const { raft, stopped, suspended, applied: index } = replica;
@@ -199,7 +187,7 @@ export class ReplicaRecovery {
     const { replica, stop } = recovery;
     const { storage, groups, self } = this.#host;
     const { id: group } = replica.raft;
-    // With the state as of the previous entry, a stopped `c` can still authenticate the operator.
+    // Reload the state before the failed entry, so that a stopped group `c` can still authenticate the operator.
     if (recovery.needsReload && storage.isIdle(replica)) {
       recovery.needsReload = false;
       storage.reload(replica);
@@ -221,7 +209,7 @@ export class ReplicaRecovery {
     const { raft } = recovery.replica;
     if (!raft.isLeader) return;
     const reports = this.#freshReports(recovery);
-    // An earlier release crashes on an exception, so a member of such a release that is connected is not stopped.
+    // Older releases crash on an exception, so a connected member of an older release cannot be stopped.
     const isRunning = (id: NodeId) =>
       this.#host.isOutdated(id) || (reports.get(id)?.stopped === false && this.#hasNeededState(recovery, id));
     const now = this.#host.now();
@@ -232,7 +220,7 @@ export class ReplicaRecovery {
   #rebuild(recovery: RecoveryState, now: number): void {
     const { replica, sources = otherMembers(replica, this.#host.self) } = recovery;
     const { id: group } = replica.raft;
-    // Keep the current source if possible: a change would restart a running transfer.
+    // Keep the current source if possible, because changing it would restart a snapshot transfer in progress.
     const source = [recovery.source, ...sources].find((id) => this.#hasNeededState(recovery, id));
     if (source === undefined) return;
     if (recovery.copyStatus === 'due' && this.#host.storage.isIdle(replica)) this.#saveStateCopy(recovery);
@@ -248,7 +236,7 @@ export class ReplicaRecovery {
   #saveStateCopy(recovery: RecoveryState): void {
     const { id: group } = recovery.replica.raft;
     const metadata = this.#host.storage.checkpoints.latestOf(group);
-    // Without a checkpoint, the log has the whole history.
+    // Without a checkpoint there is nothing to copy, because the Raft log has the whole history.
     recovery.copyStatus = metadata === undefined ? 'done' : 'running';
     if (metadata === undefined) return;
     this.#copyState(group, metadata, (error, path) => {

@@ -1,10 +1,10 @@
-/** Evaluates the digests of a Raft group's replicas. Pure. */
+/** Pure functions that evaluate the state digests of a Raft group's replicas. */
 import type { ComparisonResult, ReplicaDifference } from '../../protocol/node-state.js';
 import { allMembers, isQuorum } from '../raft/quorum.js';
 import type { Configuration, NodeId } from '../raft/types.js';
 import type { TableHashes } from '../services/digest.js';
 
-/** Compares digests of the same version, all as of the entry at `index`. */
+/** Compares the replicas' digests, which must all have the same version and be computed at the log entry `index`. */
 export function compareDigests(
   index: number,
   digests: ReadonlyMap<NodeId, TableHashes>,
@@ -26,7 +26,7 @@ export function compareDigests(
   return { index, nodes, majority, tables, compared, absent: members.filter((id) => !digests.has(id)) };
 }
 
-/** The difference that is known after a comparison. A replica is cleared only by a comparison that it took part in. */
+/** Updates the known difference after a comparison. A replica is cleared only by a comparison that included it. */
 export function updateDifference(
   previous: ReplicaDifference | undefined,
   { index, nodes, majority, tables, compared, absent }: ComparisonResult,
@@ -39,8 +39,8 @@ export function updateDifference(
 }
 
 /**
- * The replica that the leader may rebuild: one that has differed twice in a row from a majority that includes the
- * leader. Any other difference needs an operator, because a rebuild could then replace the only correct state.
+ * Returns the replica that the leader may rebuild: one that has differed twice in a row from a majority that includes
+ * the leader. Any other difference needs an operator, because a rebuild could replace the only correct state.
  */
 export function replicaToRebuild(
   leader: NodeId,

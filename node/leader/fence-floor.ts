@@ -1,26 +1,26 @@
 /**
- * Lets shards forget old fencing tokens. Locks are kept in `c`. For each lock that guards something in a shard, the shard remembers the greatest token that it
- * has seen. When there are many of these, the leader of the shard proposes a floor: the lowest token that anybody holds, according to this node's replica of
- * `c`. From then on the shard refuses all lower tokens, and need not remember them.
+ * Lets shards discard old fencing tokens. Locks are stored in the coordination group `c`. For each lock that guards
+ * something in a shard, the shard stores the highest token that it has seen. Once there are many such locks, the
+ * shard's leader proposes a low-water mark: the lowest token that is held, according to this node's replica of `c`. The
+ * shard then rejects all lower tokens and no longer stores them.
  *
- * The floor never refuses the token of a client that holds the lock. Let the floor be computed at index i of `c`: it is the lowest token of all locks that are
- * held there, or i + 1 when none is. Take a client that holds a lock with token t, at i or at a later index of `c`. Either the lock got this token by index i
- * and has been held ever since, because a lock that was free gets a new token when it is next held. Then it was one of the locks held at i, and the floor is at
- * most t. Or the lock got the token behind i. A token is the index of the entry that gives it, so t is at least i + 1, and the floor at most i + 1. So it does
- * not matter how far this replica of `c` is behind, which node leads the shard, in which order floors arrive, or when they are applied: a shard keeps the
- * highest.
+ * The mark never rejects the token of a current lock holder. Suppose that it is computed at index i of `c`: it is the
+ * lowest token held at i, or i + 1 if no lock is held. Take a client that holds a lock with token t at index i or
+ * later. If the lock got t by index i, it has been held ever since, because a free lock gets a new token when it is
+ * next acquired, so the mark is at most t. Otherwise t >= i + 1, because a token is the index of the entry that issues
+ * it, and the mark is at most i + 1. It therefore does not matter how far this replica of `c` lags, which node leads
+ * the shard, or when and in which order marks are applied: a shard keeps the highest.
  */
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { encodeFencesEntry } from '../services/entry.js';
 
-/** Locks that a shard remembers before it needs a floor. */
+/** The number of locks for which a shard can store fencing tokens before its leader prunes them. */
 export const FENCE_PRUNE_THRESHOLD = 1000;
-/** Least time between two proposals of a floor, ms. */
 const PRUNE_INTERVAL_MS_MIN = 250;
 
 export class FencePruner {
   readonly #shard: Replica;
-  /** The lowest token that is held, according to this node's replica of `c`. */
+  /** Returns the lowest fencing token that is held, according to this node's replica of the coordination group. */
   readonly #lowestHeldToken: () => number;
   #nextPruneAt = Number.NEGATIVE_INFINITY;
 
@@ -29,7 +29,6 @@ export class FencePruner {
     this.#lowestHeldToken = lowestHeldToken;
   }
 
-  /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
     if (!this.#shouldPrune() || now < this.#nextPruneAt) return;
     this.#nextPruneAt = now + PRUNE_INTERVAL_MS_MIN;

@@ -1,23 +1,22 @@
-/** Decides the next run of a cron schedule from its last run and the wall clock, which may have been corrected since. */
+/** Computes a cron schedule's next run from its last run and the wall clock, which may have been corrected since. */
 import { describeCronError, findScheduleAmbiguity } from '../../protocol/cron/dialect.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import type { UnplannedSchedule } from '../services/machine.js';
 import type { PlannedCron } from '../services/queues/schedules.js';
 
-/** If the clock is at most this far behind the last run, no run is repeated, ms. Clocks can differ by this much. */
+/** If the wall clock is at most this far behind the last run, no run is repeated. Clocks can differ this much. */
 const SMALL_CORRECTION_MS = 60_000;
-/** If the clock is further behind the last run than this, it was wrong then, and that run does not count, ms. */
+/** If the wall clock is further behind the last run than this, that run had a wrong timestamp and is ignored. */
 const LARGE_CORRECTION_MS = 3 * 3_600_000;
-/** Somewhat more than the schedules of one shard. An entry takes about 200 bytes. */
+/** Slightly more than the maximum number of schedules in a shard. Each cached search takes about 200 bytes. */
 const SEARCH_CACHE_SIZE_MAX = 16_384;
 
-/** The result of planning: see `CronState`. */
 export interface NextRun extends Pick<PlannedCron, 'next' | 'problem'> {
-  /** True if this node cannot compute the times, for example because its time zone data is too old. */
+  /** True if this node cannot compute the run times, for example because its time zone data is too old. */
   readonly isBlocked: boolean;
 }
 
-/** The last search for an expression and a time zone. Schedules that are due together usually share it. */
+/** The last next-run search for a cron expression and time zone. Schedules that are due together usually share it. */
 interface CachedSearch {
   readonly warning: string;
   after: number;
@@ -26,7 +25,7 @@ interface CachedSearch {
 
 const searchCache = new Map<string, CachedSearch>();
 
-/** The plan for a schedule that is new or has just run. The next run can be overdue. */
+/** Plans the next run of a schedule that is new or has just run. The result can already be overdue. */
 export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: number): NextRun {
   try {
     const search = getCachedSearch(cron, timezone);
@@ -44,10 +43,10 @@ export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: numbe
   }
 }
 
-/** The plan that must replace the present one after a leader change or a clock correction; undefined if none. */
+/** Returns the run that must replace the planned one after a leader change or clock correction, or undefined. */
 export function reviewRun(state: PlannedCron, wall: number): NextRun | undefined {
   const { next, problem, isByDate } = state;
-  // The last run of a plan by date is unknown, and a slow clock must not repeat it.
+  // A plan from a legacy `plan` entry does not record the last run, and a slow clock must not repeat that run.
   const plan = planRun(state, isByDate && next !== 0 ? wall + SMALL_CORRECTION_MS : wall);
   const shouldKeep =
     next !== 0 && (plan.isBlocked || next <= wall || (isByDate && (plan.next === 0 || next <= plan.next)));
@@ -56,12 +55,12 @@ export function reviewRun(state: PlannedCron, wall: number): NextRun | undefined
   return plan.next === next && plan.problem === problem ? undefined : plan;
 }
 
-/** `timeAfter` returns the first matching time after its argument, or 0. */
+/** Chooses the next run time. `timeAfter` returns the first matching time after its argument, or 0 if none. */
 function chooseRun(timeAfter: (after: number) => number, last: number, wall: number): number {
   const setBack_ms = last - wall;
   if (last === 0 || setBack_ms > LARGE_CORRECTION_MS) return timeAfter(wall);
   if (setBack_ms <= SMALL_CORRECTION_MS) return timeAfter(last);
-  // A nightly job must not run twice, but a frequent one must not pause for hours: only a single repeat is left out.
+  // A nightly job must not run twice, but a frequent job must not pause for hours, so skip only a single repeat.
   const first = timeAfter(wall);
   if (first === 0 || first > last) return first;
   const second = timeAfter(first);

@@ -1,19 +1,22 @@
 /**
- * A node that does not hear the leader of `c` does not learn which sessions have ended, so the shards that it leads would go on serving them. Therefore it
- * transfers these shards to members that do hear that leader. When there are none, it keeps them: `c` may have no leader at all, and then no session ends.
+ * Transfers shard leadership away from a node that has lost contact with the leader of the coordination group `c`. Such
+ * a node does not learn which sessions have ended, so its shards would keep serving them. If no other member has
+ * contact either, the node keeps its shards, because `c` may have no leader, and then no session ends.
  */
 import type { Replica } from '../replicas/replica.js';
 
-/** After silence for this part of an election timeout, the leader of `c` is not just being replaced: members that refuse a pre-vote still hear it. */
+/**
+ * The fraction of an election timeout without a leader of `c` after which an ordinary leader change is ruled out.
+ * Members that still refuse a pre-vote after that are in contact with a leader.
+ */
 const LEADERLESS_FRACTION = 1 / 2;
-/** Election timeouts between two attempts: while a shard is being transferred, its commands wait. */
+/** Election timeouts between transfer attempts. A shard's commands wait while its leadership is transferred. */
 const BACKOFF_ELECTION_TIMEOUTS = 3;
 
 export class IsolationGuard {
   readonly #coordination: Replica;
   readonly #shards: () => Iterable<Replica>;
   readonly #election_ms: number;
-  /** When a leader of `c` was last known, monotonic ms. */
   #leaderLastKnownAt = Number.POSITIVE_INFINITY;
   #nextAttemptAt = Number.NEGATIVE_INFINITY;
 
@@ -23,7 +26,7 @@ export class IsolationGuard {
     this.#election_ms = election_ms;
   }
 
-  /** Called in every turn. It needs no deadline, because a node that leads a group sends heartbeats. */
+  /** Needs no deadline, because a node that leads a Raft group wakes up regularly to send heartbeats. */
   onIterationEnd(now: number): void {
     const { raft } = this.#coordination;
     if (raft.leader !== '') this.#leaderLastKnownAt = now;

@@ -1,6 +1,6 @@
 /**
- * Plans the cron schedules of a shard. When a schedule is new or has just run, the leader proposes an entry with its
- * next time. A new leader, or one whose clocks were set back, also reviews all existing plans.
+ * Plans the cron schedules of a shard. If a schedule is new or has just run, the leader proposes an entry with its next
+ * run time. A new leader, or one whose wall clock was set back, also reviews all existing plans.
  */
 import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -19,30 +19,29 @@ import type { ScheduleDueKey, Schedules } from '../services/queues/schedules.js'
 import { RULES_V4 } from '../services/rules.js';
 import { type NextRun, planRun, reviewRun } from './next-run.js';
 
-/** The version of entries that introduced plans. */
 const PLAN_ENTRY_VERSION = 3;
-/** Delay before a plan is proposed again, ms: if the leader was transferring its leadership, the first proposal may have been lost. */
+/** Delay before a plan entry is proposed again, because a leadership transfer can drop the first proposal. */
 const REPROPOSE_MS = 2000;
-/** Delay before the next attempt if the time is unknown, or if no waiting schedule can be planned, ms. */
+/** Retry delay if the wall-clock time is unknown, or if no waiting schedule can be planned. */
 const RETRY_MS = 100;
-/** The planner stops computing after this time and continues in a later turn, ms. */
+/** The planner yields after computing for this long, and continues in a later loop iteration. */
 const WORK_MS_MAX = 5;
-/** An entry is closed when its names and problems have this many characters. */
+/** Limits the total length of the queue names, schedule names and problem texts in one plan entry. */
 const ENTRY_CHARACTERS_MAX = 100_000;
-/** Plans are reviewed if the logged wall time falls behind by more than this, ms. */
+/** The planner reviews all plans if the logged wall-clock time moves back by more than this. */
 const CLOCK_SET_BACK_MS = 1000;
-/** Problems that a leader logs in one term. `queue.schedules` shows all of them. */
+/** Maximum number of schedule problems that a leader logs per term. `queue.schedules` lists all of them. */
 const LOGGED_PROBLEMS_MAX = 100;
-/** A schedule whose next run is at most this far away is planned first after that run, ms. */
+/** A schedule counts as frequent, and is planned before the others, if its runs are at most this far apart. */
 const FREQUENT_PERIOD_MS = 2000;
-/** Schedules that are planned first. They must leave most of an entry to the others. */
+/** Limits the frequent schedules that are planned first, so that most of a plan entry is left for the others. */
 const FREQUENT_MAX = 50;
 const FIRST_KEY: ScheduleDueKey = [0, '', ''];
 
 /** Logs that a schedule cannot run, or may run at unintended times. */
 export type ProblemReporter = (fields: { group: string; queue: string; schedule: string; problem: string }) => void;
 
-/** The plans of one entry. */
+/** Collects the schedule plans for one log entry. */
 class PlanBatch {
   readonly plans: WallPlannedRun[] = [];
   #characters = 0;
@@ -70,26 +69,24 @@ class PlanBatch {
 export class CronPlanner {
   readonly #shard: Replica;
   readonly #logProblem: ProblemReporter;
-  /** The term to which the other fields belong. */
+  /** The Raft term for which the planner's state is valid. */
   #term: number | undefined;
-  /** Index of the last applied entry when the leader last looked for work. */
   #lastCheckedIndex = -1;
   #nextCheckAt = Number.POSITIVE_INFINITY;
-  /** The counters of the schedules when the entry in flight was proposed, and where its review began. */
+  /** The shard's plan counters when the in-flight entry was proposed, and the key at which its review started. */
   #inFlight:
     | { readonly applied: number; readonly cut: number; readonly review: ScheduleDueKey | undefined }
     | undefined;
-  /** The last unplanned schedule that was visited. */
   #lastVisited: UnplannedSchedule | undefined;
-  /** Schedules that cannot wait for their turn behind thousands of others, by `made`, with their planned run. */
+  /** Frequent schedules and their next run, keyed by `made`. They cannot wait behind thousands of other schedules. */
   readonly #frequent = new Map<number, { readonly queue: string; readonly name: string; readonly next: number }>();
-  /** The key at which the review continues; undefined if all plans are reviewed. */
+  /** The schedule key at which the review of existing plans continues. Undefined if all plans are reviewed. */
   #reviewCursor: ScheduleDueKey | undefined;
-  /** True if the last look was a review. Alternating keeps either kind of work from starving the other. */
+  /** The planner alternates between reviewing and planning, so that neither starves the other. */
   #lastPassWasReview = false;
-  /** The highest difference between logged wall time and cluster time since the review began, ms. */
+  /** The highest difference between logged wall-clock time and cluster time since the review started, in ms. */
   #highestWallOffset = Number.NEGATIVE_INFINITY;
-  /** The schedules whose problem was logged, by `made`. */
+  /** The schedules whose problem has been logged, identified by their `made` index. */
   readonly #loggedProblems = new Set<number>();
 
   constructor(shard: Replica, report: ProblemReporter = () => {}) {
@@ -97,13 +94,12 @@ export class CronPlanner {
     this.#logProblem = report;
   }
 
-  /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
     const schedules = now >= this.deadline() ? this.#schedules : undefined;
     if (schedules !== undefined) this.#proposePlans(schedules, now);
   }
 
-  /** Entries are applied after `turn`, so this also notices schedules that have lost their next time since. */
+  /** Entries are applied after `onIterationEnd`, so this also detects schedules that have become unplanned since. */
   deadline(): number {
     const { raft, applied, suspended } = this.#shard;
     if (!raft.isEstablishedLeader || suspended) return Number.POSITIVE_INFINITY;
@@ -120,7 +116,7 @@ export class CronPlanner {
     return this.#nextCheckAt;
   }
 
-  /** Not cached, because a snapshot replaces the machine. */
+  /** Not cached, because a snapshot replaces the state machine. */
   get #schedules(): Schedules | undefined {
     return this.#shard.machine.service(QueueService)?.schedules;
   }
@@ -143,14 +139,14 @@ export class CronPlanner {
     this.#loggedProblems.clear();
   }
 
-  /** `isComplete`: false if the entry was lost or applied only in part, so that its part of the review is repeated. */
+  /** If the plan entry was lost or only partly applied (`isComplete` is false), its part of the review is repeated. */
   #clearInFlight(isComplete: boolean): void {
     if (!isComplete) this.#reviewCursor = this.#inFlight?.review;
     this.#inFlight = undefined;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
   }
 
-  /** After a jump forward, plans simply become due. After a jump back, an earlier time can be the next one. */
+  /** Restarts the review if the wall clock was set back. After a forward jump, planned runs simply become due. */
   #detectClockSetBack(): void {
     const { timeline, time } = this.#shard.machine;
     const wall = timeline.wallAt(time);
@@ -167,7 +163,7 @@ export class CronPlanner {
     const shard = this.#shard;
     const { wall } = shard;
     if (wall === 0 || this.#nextCheckAt === Number.POSITIVE_INFINITY) return;
-    // Overdue runs go first. The entry that produces the last of them brings the planner back.
+    // Overdue runs have priority. The entry that produces the last of them wakes the planner again.
     if (schedules.wallDeadline() <= shard.machine.timeline.wallAt(shard.machine.time)) {
       this.#nextCheckAt = Number.POSITIVE_INFINITY;
       return;
@@ -211,7 +207,7 @@ export class CronPlanner {
   #planSchedule(schedule: UnplannedSchedule, wall: number, batch: PlanBatch): void {
     const { queue, name, made, last } = schedule;
     const usesWallClock = this.#usesWallClock;
-    // A `plan` entry has no way to express an overdue run, and would end a blocked schedule for good.
+    // A legacy `planSchedule` entry cannot express an overdue run, and would end a blocked schedule permanently.
     const run = planRun(usesWallClock || last > wall ? schedule : { ...schedule, last: 0 }, wall);
     if (usesWallClock || !run.isBlocked) batch.add(schedule, run);
     this.#reportProblem(schedule, run.problem);
@@ -246,7 +242,7 @@ export class CronPlanner {
   }
 }
 
-/** Continues after `previous` and wraps around, so that frequent schedules cannot starve later names. */
+/** Yields unplanned schedules from after `previous`, wrapping around, so that frequent ones cannot starve others. */
 function* roundRobin(
   schedules: Schedules,
   previous: UnplannedSchedule | undefined,
@@ -260,7 +256,7 @@ function* roundRobin(
   }
 }
 
-/** The order of `unplanned()`. */
+/** Compares schedules by queue and then by name, which is the order of `Schedules.unplanned`. */
 function compareNames(a: UnplannedSchedule, b: UnplannedSchedule): number {
   return compareStrings(a.queue, b.queue) || compareStrings(a.name, b.name);
 }

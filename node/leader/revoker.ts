@@ -1,10 +1,11 @@
 /**
- * Ends the waits and holds of users who have lost a permission. Users are kept in `c`, so the leader of each group
- * copies the remaining permissions into its own log, where every replica applies them at the same index.
+ * Cancels the waits and releases the holds of users who have lost a permission. Users are stored in the coordination
+ * group `c`, so each Raft group's leader copies the remaining permissions into its own log, where every replica applies
+ * them at the same index.
  *
  * A leader proposes that entry as soon as its node applies the change: after every command that the old permissions
- * admitted, and before every later command. The entry can be lost with its leader. A new leader therefore proposes
- * nothing until it has applied its log and compared all claims with the current permissions.
+ * allowed, and before every later command. The entry can be lost with its leader. A new leader therefore proposes
+ * nothing until it has applied its log and checked all claims against the current permissions.
  */
 import { getOrInsert } from '../../protocol/maps.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
@@ -13,22 +14,22 @@ import { RULES_V4 } from '../services/rules.js';
 import type { SessionsProvider } from '../services/sessions.js';
 import type { UserService } from '../services/users/users.js';
 
-/** Delay before a new leader checks again whether it can compare, ms. */
+/** Interval at which a new leader checks whether it has caught up enough to verify claims against permissions. */
 const CATCH_UP_POLL_MS = 10;
-/** The same delay while a member runs release 0.2.0, which cannot apply revocations, or while `c` is stopped, ms. */
+/** Retry delay while a member runs release 0.2.0, which cannot apply revocations, or while group `c` is stopped. */
 const POSTPONED_RETRY_MS = 500;
 
 export interface RevokerHost extends SessionsProvider {
   readonly coordination: Replica;
   readonly users: UserService;
-  /** True if clients must log in. A restarted node cannot tell that from its users, which it may not have applied. */
+  /** True if clients must log in. A restarted node cannot infer this from its users, which may not be applied yet. */
   readonly requiresLogin: boolean;
 }
 
 export class PermissionRevoker {
   readonly #replica: Replica;
   readonly #host: RevokerHost;
-  /** The term in which all claims were compared, or 0. */
+  /** The Raft term in which this leader checked all claims against the current permissions, or 0. */
   #verifiedTerm = 0;
   #retryAt = Number.POSITIVE_INFINITY;
 
@@ -37,21 +38,21 @@ export class PermissionRevoker {
     this.#host = host;
   }
 
-  /** This node has just applied an entry of `c` that takes permissions away. */
+  /** Called when this node has applied an entry of the coordination group that revokes permissions. */
   revoke(revocations: readonly Revocation[]): void {
     const replica = this.#replica;
-    // Permissions that a restarted node replays may have been granted again since.
+    // A restarted node replays old revocations, and those permissions may have been granted again since.
     const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
     if (!isCurrent || !replica.raft.isLeader || replica.findOutdated(RULES_V4) !== '') this.reset();
     else for (const entry of encodeRevokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
   }
 
-  /** Changes of users may have been missed, for example because a snapshot has replaced them. */
+  /** Forces a full check of all claims, because user changes may have been missed, for example through a snapshot. */
   reset(): void {
     this.#verifiedTerm = 0;
   }
 
-  /** Called at the end of each turn, before the replica proposes its batch. */
+  /** Must be called before the replica proposes its batch. */
   onIterationEnd(now: number): void {
     const replica = this.#replica;
     const { raft } = replica;
@@ -91,7 +92,7 @@ export class PermissionRevoker {
       else if (id <= coordination.readableIndex && !sessions.isOpen(id)) ended.push(id);
     }
     const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));
-    // The sessions of a removed user may have ended already, and then no longer name their user.
+    // A removed user's sessions may already have ended, in which case their user is no longer known.
     const violated = machine.filterEffective([...current, { rights: [], sessions: ended }]);
     this.#replica.proposeFirst(encodeRevokeEntries(violated).map((entry) => toProposal(entry, RULES_V4)));
   }

@@ -1,7 +1,8 @@
 /**
- * The leader of `c` counts the TTL of every session, and proposes the end of sessions that were not kept alive. A keepalive makes no entry. It is acknowledged
- * only when a majority has confirmed after its arrival that this node leads, and only while no end of that session is proposed. A new leader begins all TTLs
- * anew. TTLs are counted in cluster time, which may be late but never early.
+ * Expires sessions. The leader of the coordination group `c` tracks each session's TTL and proposes to expire those
+ * without a recent keepalive. A keepalive adds no log entry. It is acknowledged only after a majority has confirmed the
+ * leader since its arrival, and only if the session's expiry has not been proposed. A new leader restarts all TTLs.
+ * TTLs are measured in cluster time, which can run late but never early.
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { ReadCallback } from '../replicas/pending-reads.js';
@@ -10,14 +11,11 @@ import { ENTRY_SESSIONS_MAX, encodeExpireEntry } from '../services/entry.js';
 import type { SessionsProvider } from '../services/sessions.js';
 import type { UserService } from '../services/users/users.js';
 
-/** Least time between two checks for expired sessions, cluster ms: it limits the work when many sessions expire one by one. */
+/** Minimum cluster time between expiry checks. It limits the work if many sessions expire one after another. */
 const CHECK_INTERVAL_MS = 100;
-/** Delay before an end that was not applied is proposed again: the leader may have been transferring its leadership. */
+/** Delay before an unapplied expiry is proposed again, because a leadership transfer can drop a proposal. */
 const REPROPOSE_MS = 2000;
-/**
- * A keepalive is urgent once this share of the TTL has passed since the last one. Others wait for heartbeats that are due anyway, so that nodes at rest wake
- * less often.
- */
+/** Until this fraction of the TTL has passed, a keepalive waits for a regular heartbeat, so idle nodes wake less. */
 const URGENT_TTL_FRACTION = 1 / 2;
 
 interface UserDirectory extends SessionsProvider {
@@ -25,17 +23,17 @@ interface UserDirectory extends SessionsProvider {
 }
 
 export class SessionExpirer {
-  /** Sessions whose end was proposed since this process began. */
+  /** Number of session expiries that this process has proposed. */
   expiredCount = 0;
   readonly #replica: Replica;
   readonly #directory: UserDirectory;
-  /** On a leader: for each session, the cluster time of its last acknowledged keepalive. */
+  /** On the leader: the cluster time of each session's last acknowledged keepalive. */
   readonly #renewedAt = new Map<number, number>();
-  /** Sessions that have heard from this leader that they live. */
+  /** Sessions for which this leader has acknowledged at least one keepalive. */
   readonly #acknowledged = new Set<number>();
   /**
-   * When the end of each session was proposed, in cluster time. From then on nothing keeps the session alive. Clients hear of the end only once it is applied,
-   * because a proposal may be lost.
+   * The cluster time at which each session's expiry was proposed. Keepalives no longer renew such a session. Its client
+   * is notified only once the expiry is applied, because a proposal can be lost.
    */
   readonly #expiryProposedAt = new Map<number, number>();
   #isTracking = false;
@@ -46,20 +44,20 @@ export class SessionExpirer {
     this.#directory = directory;
   }
 
-  /** Keeps a session alive. `done` gets null, or SESSION_EXPIRED, RETRY while the end of the session is proposed, NOT_LEADER or OVERLOADED. */
+  /** Renews a session. `done` gets null, SESSION_EXPIRED, NOT_LEADER, OVERLOADED, or RETRY if it is being closed. */
   keepalive(session: number, deadline: number, done: ReadCallback): void {
     if (!this.#replica.raft.isLeader) {
       done(new ConcordError('NOT_LEADER'));
       return;
     }
-    // Cluster time is rounded down to whole milliseconds. Without this extra one, a session could end before its client's clock says so.
+    // Cluster time is rounded down. Without the extra 1 ms, a session could expire before its client expects it to.
     const arrivedAt = this.#replica.time + 1;
     const onConfirmed: ReadCallback = (error) => {
       if (error !== null || !this.#replica.raft.isEstablishedLeader) {
         done(error?.code === 'OVERLOADED' ? error : new ConcordError('NOT_LEADER'));
         return;
       }
-      // The keepalive may have waited for the first entry of this term, and no TTL was counted before that.
+      // The keepalive may have waited for the first entry of this term, before which no TTL is tracked.
       this.#startTracking();
       if (!this.#directory.sessions.isOpen(session))
         done(new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
@@ -74,23 +72,22 @@ export class SessionExpirer {
     this.#replica.confirmRead(deadline, onConfirmed, this.#isUrgent(session));
   }
 
-  // A client that has not heard from this leader yet does not know whether its session lives, and may wait for that.
+  // Until this leader acknowledges a keepalive, the client does not know if its session is alive, and may be waiting.
   #isUrgent(session: number): boolean {
     const { ttl_ms = 0 } = this.#directory.sessions.find(session) ?? {};
     return !this.#acknowledged.has(session) || (this.idleTimeOf(session) ?? ttl_ms) >= ttl_ms * URGENT_TTL_FRACTION;
   }
 
-  /** Cluster time since the last keepalive of a session, ms; undefined when this node does not count. */
+  /** Returns the cluster time in ms since a session's last keepalive, or undefined if this node does not track it. */
   idleTimeOf(session: number): number | undefined {
     const renewedAt = this.#renewedAt.get(session);
     return renewedAt === undefined ? undefined : Math.max(0, this.#replica.time - renewedAt);
   }
 
-  /** Called at the end of each turn. */
   onIterationEnd(): void {
     const { raft } = this.#replica;
     if (!raft.isEstablishedLeader || this.#replica.readableIndex < raft.commit || this.#replica.stopped !== null) {
-      // A stopped replica accepts no keepalives, so all TTLs must begin again when it resumes.
+      // A stopped replica accepts no keepalives, so all TTLs must restart when it resumes.
       if (!raft.isLeader || this.#replica.stopped !== null) this.#stopTracking();
       return;
     }
@@ -99,19 +96,19 @@ export class SessionExpirer {
     if (now >= this.#nextCheckAt) this.#expireSessions(now);
   }
 
-  /** Sessions were opened or ended by entries that have been applied. */
+  /** Called after applying entries that may have opened or ended sessions. */
   onSessionsChanged(ended: readonly number[]): void {
     for (const session of ended) {
       this.#renewedAt.delete(session);
       this.#acknowledged.delete(session);
       this.#expiryProposedAt.delete(session);
     }
-    // This runs for every entry of `c`, and the time of the entry saves a look at the clock.
+    // This runs for every entry of the coordination group, so use the entry's time instead of reading the clock.
     if (this.#isTracking)
       this.#nextCheckAt = Math.min(this.#nextCheckAt, this.#replica.machine.time + CHECK_INTERVAL_MS);
   }
 
-  /** Cluster ms until `turn` has something to do. */
+  /** Returns the cluster time in ms until the next expiry check. */
   timeUntilCheck(): number {
     return this.#isTracking
       ? Math.max(CHECK_INTERVAL_MS / 10, this.#nextCheckAt - this.#replica.time)
@@ -150,8 +147,8 @@ export class SessionExpirer {
   }
 
   /**
-   * True if the session has outlived its user. A removal by release 0.2.0 did not mark the session as leaving. A cache
-   * serves hits until its lease is over, so its session ends by its TTL.
+   * Returns true if the session's user was removed. Release 0.2.0 did not mark such sessions as leaving. A cache's
+   * session is exempt and expires by its TTL, because the cache serves hits until its lease ends.
    */
   #isOrphan(session: number): boolean {
     const { sessions, users } = this.#directory;

@@ -1,12 +1,12 @@
 /**
- * Removes the lanes of ended sessions from shards. Sessions are kept in `c`, their lanes in shards: the leader of a shard looks for lanes of sessions that have
- * ended according to this node's replica of `c`, and proposes to sweep them.
+ * Removes the state of ended sessions from shards. A shard's leader looks for lanes (per-session sequence numbers)
+ * whose session has ended according to this node's replica of the coordination group, and proposes a sweep entry.
  */
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { ENTRY_SESSIONS_MAX, encodeSweepEntry } from '../services/entry.js';
 import type { SessionsProvider } from '../services/sessions.js';
 
-/** Delay before checking a sweep that was proposed, ms: if the leader was transferring its leadership, it may not have been applied. */
+/** Delay before a proposed sweep is checked, because a leadership transfer can drop the proposal. */
 const RECHECK_MS = 2000;
 
 export class SessionSweeper {
@@ -14,7 +14,7 @@ export class SessionSweeper {
   readonly #coordination: Replica;
   readonly #directory: SessionsProvider;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
-  /** On a leader: the last entry that earlier leaders may have committed. Before it is applied, some lanes may be missing here. */
+  /** The last index that earlier leaders may have committed. Until it is applied, this replica may lack some lanes. */
   #inheritedCommit = Number.POSITIVE_INFINITY;
 
   constructor(shard: Replica, coordination: Replica, directory: SessionsProvider) {
@@ -23,12 +23,11 @@ export class SessionSweeper {
     this.#directory = directory;
   }
 
-  /** Sessions have ended in `c`, or a sweep was applied here. */
+  /** Called when sessions have ended in the coordination group, or when this shard has applied a sweep entry. */
   requestCheck(): void {
     this.#nextCheckAt = Number.NEGATIVE_INFINITY;
   }
 
-  /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
     const { raft, applied } = this.#shard;
     if (!raft.isEstablishedLeader) {

@@ -6,12 +6,11 @@ import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Network, NetworkOptions } from './network.js';
 
 const MEMBER_MOVE = OPERATIONS['member.move'];
-/** Interval between two comparisons with the map, ms. */
 const CHECK_INTERVAL_MS = 1000;
 
 type AddressSettings = Pick<NetworkOptions, 'id' | 'listen' | 'advertise'>;
 
-/** The node's own session, in which it sends commands to the leader of `c`. */
+/** The node's own client session, through which it sends commands to the coordination group's leader. */
 interface NodeSession {
   runCommand(operation: number, body: Buffer, done: () => void): void;
 }
@@ -35,7 +34,7 @@ export class AddressReporter {
     this.#session = session;
   }
 
-  /** Called at the end of each turn in which `c` has a leader. */
+  /** Call only while the coordination group has a leader. */
   onIterationEnd(now: number): void {
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + CHECK_INTERVAL_MS;
@@ -43,7 +42,7 @@ export class AddressReporter {
     const { clusterMap } = this.#groups;
     const member = clusterMap.member(this.#settings.id);
     const address = this.#advertisedAddress();
-    // A map that is still being replayed can have any former address.
+    // A cluster map that is still being replayed can contain any former address of this node.
     if (member === undefined || member.state === 'removed' || clusterMap.changedIndex < members.identity.asOf) return;
     if (member.address === address || members.features.findOutdated(MEMBER_MOVE.since) !== '') return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
@@ -52,7 +51,7 @@ export class AddressReporter {
     });
   }
 
-  /** A host name in `listen` is kept, so that members resolve it again when they reconnect. */
+  /** A host name in `listen` stays unresolved, so that members resolve it again when they reconnect. */
   #advertisedAddress(): string {
     const { advertise, listen } = this.#settings;
     return advertise || (parseAddress(listen).port === 0 ? this.#network.address : listen);

@@ -1,45 +1,45 @@
 /**
- * Decides whether this node may take part in the cluster. A member that lost its data must never start empty under its old name: with its vote and its part of
- * the log gone, a majority could forget what was acknowledged. So a first start needs every member once, and takes three steps:
+ * Decides whether this node may participate in the cluster. A member that has lost its data must never start empty
+ * under its old name: without its vote and its log, a majority could lose acknowledged writes. Bootstrapping therefore
+ * needs every initial member once, and has three steps:
  *
- *   acquainted    The node learns the incarnations of the others, which were drawn at random with their data folders.
- *   complete      It knows all of them, and keeps to these: a node with another incarnation is refused. A digest of them becomes part
- *                 of the cluster's name, so that two clusters with the same name can be told apart.
- *   bootstrapped  All others are complete, with the same digest. Only now does the node vote and keep entries.
+ *   discovery     The node learns its peers' incarnations: random IDs generated with their data directories.
+ *   complete      It knows all incarnations and rejects any other. Their digest becomes part of the cluster's
+ *                 name, which distinguishes clusters with the same configured name.
+ *   bootstrapped  All peers are complete, with the same digest. Only now does the node vote and store entries.
  *
- * The second and the third step are durable before others are told. So once any node is bootstrapped, every node has fixed the incarnations of all others, and
- * none accepts a member that comes back empty, whichever nodes are down at that time. It would not be enough to be bootstrapped as soon as all others are
- * known: another node that is not complete yet could complete itself with the next incarnation of a member that has already voted.
+ * The last two steps are durable before the node announces them. So once any node is bootstrapped, every node has
+ * pinned all incarnations, and none accepts a member that returns empty, whichever nodes are down at that time.
+ * Bootstrapping as soon as all peers are known would be unsafe: a node that is not complete yet could pin the next
+ * incarnation of a member that has already voted.
  *
- * A node that joins later is complete when the cluster has told it the members (join.ts), and bootstrapped when it meets one of them. Bootstrapped nodes learn
- * their fellow members, with incarnations, from the cluster's own map (`learn`).
+ * A node that joins later is complete once the cluster has sent it the member list, and bootstrapped once it connects
+ * to a member. Bootstrapped nodes learn the members and their incarnations from the cluster map.
  */
 
 import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/records.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
 
-/** What a peer tells about itself in its hello, welcome or introduction. */
+/** What a peer reports about itself in its `hello`, `welcome` or `introduction` message. */
 export interface PeerIntroduction {
   readonly id: string;
-  /** With a digest once the peer is complete. */
+  /** The cluster's name, which includes a digest once the peer knows all initial members. */
   readonly cluster: string;
   readonly incarnation: string;
   readonly bootstrapped: boolean;
-  /** The incarnation of this node that the peer remembers, or ''. */
+  /** This node's incarnation as the peer has recorded it, or '' if the peer has none. */
   readonly recorded: string;
 }
 
-/** What the cluster's map tells about a member. */
 export interface MemberInfo {
   readonly incarnation: string;
   readonly address: string;
 }
 
-/** The result of meeting a peer. */
 export type AdmissionResult =
   | { readonly action: 'welcome' }
-  /** The peer is welcome, and `Bootstrap.identity` has changed: it has to be saved. */
+  /** The peer is accepted, and this node's identity has changed and must be persisted. */
   | { readonly action: 'remember' }
   /** The peer is not the member that it claims to be. */
   | { readonly action: 'refuse'; readonly error: ConcordError }
@@ -48,19 +48,16 @@ export type AdmissionResult =
 
 const ACCEPTED: AdmissionResult = { action: 'welcome' };
 
-/** Leads one node from its first start to being a member. */
+/** Tracks a node's identity from its first start until it is a bootstrapped member. */
 export class Bootstrap {
   readonly #initialMembers: readonly string[];
   readonly #shards: number;
-  /** For each complete peer, the cluster that it named when it was last met, and whether it is bootstrapped. */
+  /** The cluster name and bootstrap status last reported by each peer that knows all initial members. */
   readonly #peerStatus = new Map<string, { cluster: string; bootstrapped: boolean }>();
   #identity: Identity;
   #durableIdentity: Identity;
 
-  /**
-   * `identity` is durable. `firstMembers` and `shards` count until it is complete: the ids of all first members, this node among them, and the wanted number of
-   * shards.
-   */
+  /** `identity` must be durable. `initialMembers` (including this node) and `shards` apply until it is complete. */
   constructor(identity: Identity, initialMembers: readonly string[], shards: number) {
     this.#identity = identity;
     this.#durableIdentity = identity;
@@ -68,33 +65,30 @@ export class Bootstrap {
     this.#shards = shards;
   }
 
-  /** What this node knows, durable or not. */
+  /** The latest identity, which may not be durable yet. */
   get identity(): Identity {
     return this.#identity;
   }
 
-  /** What is durable: only this may be told to others and acted on. */
+  /** The last persisted identity. Only this one may be announced to peers or acted on. */
   get durableIdentity(): Identity {
     return this.#durableIdentity;
   }
 
-  /** The identity that was handed to `remember` is now durable. */
   markDurable(identity: Identity): void {
     this.#durableIdentity = identity;
   }
 
-  /** The data of a group is no longer damaged. */
   markRepaired(group: string): void {
     const { repairing } = this.#identity;
     this.#identity = { ...this.#identity, repairing: repairing.filter((id) => id !== group) };
   }
 
-  /** Replaces the list of skipped log entries. */
   setSkippedEntries(skipped: readonly SkippedEntry[]): void {
     this.#identity = { ...this.#identity, skipped };
   }
 
-  /** Notes the present start of a member. False when it is known already, or will be saved with the next step. */
+  /** Records a member's boot ID. Returns false if it is already known or will be saved by the next bootstrap step. */
   recordBootId(id: string, bootId: string): boolean {
     const { members, met } = this.#identity;
     if (bootId === '' || ownValue(met, id) === bootId) return false;
@@ -103,15 +97,15 @@ export class Bootstrap {
     return this.#identity.bootstrapped;
   }
 
-  /** A node without other members need not wait. To be called once, first. */
+  /** Must be called once, before any other method. A node without peers is bootstrapped immediately. */
   start(): AdmissionResult {
     return this.#advance(this.#identity);
   }
 
   /**
-   * Takes over the other members from the cluster's map, as of an index of `c`: from now on these are the known members, and no others. An older map changes
-   * nothing: it comes up again whenever a log is read anew. `own`: the address of this node on the map, by which a later start notices that the node has moved
-   * (join.ts).
+   * Replaces the known members with those of the cluster map at log index `asOf`. An older map, which reappears
+   * whenever the log is replayed, is ignored. `ownAddress` is this node's address on the map, which lets a later start
+   * detect that the node has moved.
    */
   updateMembers(others: ReadonlyMap<string, MemberInfo>, asOf: number, ownAddress?: string): AdmissionResult {
     if (asOf <= this.#identity.asOf) return ACCEPTED;
@@ -124,7 +118,7 @@ export class Bootstrap {
     return { action: 'remember' };
   }
 
-  /** Adds a member that is not on this node's map of the cluster yet. */
+  /** Adds a member that is not on this node's copy of the cluster map yet. */
   addMember(id: string, { incarnation, address }: MemberInfo): void {
     const { members, addresses } = this.#identity;
     this.#identity = {
@@ -134,11 +128,10 @@ export class Bootstrap {
     };
   }
 
-  /** Decides whether a peer is accepted. */
   admitPeer(peer: PeerIntroduction): AdmissionResult {
     const own = this.#identity;
     const expected = this.#expectedPeers;
-    // The only survivors may be members that joined later, which the settings of this node do not name.
+    // Check this first, because the only survivors may have joined later and be missing from this node's settings.
     const knowsOtherIncarnation = peer.bootstrapped && peer.recorded !== '' && peer.recorded !== own.incarnation;
     if (!isComplete(own) && knowsOtherIncarnation && own.cluster === clusterName(peer.cluster))
       return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };
@@ -161,7 +154,7 @@ export class Bootstrap {
     return this.#advance(withPeer(own, peer));
   }
 
-  /** The nodes that this one may meet: the other first members until it is complete, then its known members. */
+  /** The peers that this node accepts: the other initial members until it has met them all, then the known members. */
   get #expectedPeers(): readonly string[] {
     const { cluster, node, members } = this.#identity;
     return isComplete({ cluster }) ? Object.keys(members) : this.#initialMembers.filter((id) => id !== node);
@@ -175,7 +168,7 @@ export class Bootstrap {
       identity = { ...identity, bootstrapped: true };
     if (identity === this.#identity) return ACCEPTED;
     this.#identity = identity;
-    // Merely being acquainted need not be saved: others are not told, and nothing depends on it before all members are known.
+    // A partial member list is not persisted, because it is not announced and nothing depends on it.
     return isComplete(identity) ? { action: 'remember' } : ACCEPTED;
   }
 
@@ -185,7 +178,7 @@ export class Bootstrap {
     return { ...identity, cluster, firstMembers: this.#initialMembers, shards: this.#shards, members };
   }
 
-  // A bootstrapped node has heard from all others that they are complete.
+  // One bootstrapped peer suffices, because it has already confirmed that every member has the complete member list.
   #allPeersAgree(cluster: string): boolean {
     const agrees = (id: string) => this.#peerStatus.get(id)?.cluster === cluster;
     return (
@@ -194,7 +187,7 @@ export class Bootstrap {
     );
   }
 
-  // FNV-1a over all incarnations in order of node ids, and over the number of shards: the same on every member.
+  // FNV-1a of all incarnations in node ID order and of the shard count. Every member computes the same value.
   #computeDigest({ node, incarnation, members }: Identity): string {
     const parts = this.#initialMembers.map((id) => `${id}=${id === node ? incarnation : ownValue(members, id)};`);
     let hash = 0x811c9dc5;
@@ -203,12 +196,12 @@ export class Bootstrap {
   }
 }
 
-/** The name that people gave to the cluster, without the digest. */
+/** Returns the configured name of the cluster, without the digest suffix. */
 export function clusterName(cluster: string): string {
   return cluster.split('#')[0] ?? '';
 }
 
-/** True when the name has a digest: the node that uses it knows all members, and accepts no others. */
+/** Returns true if the cluster name has a digest, which means that the node knows all members and accepts no others. */
 export function isComplete({ cluster }: { readonly cluster: string }): boolean {
   return cluster.includes('#');
 }

@@ -1,7 +1,4 @@
-/**
- * Limits the bytes of running requests, for one connection, one user or the whole node. No request is refused when there are too many bytes: the connection is
- * not read until half of the budget is free.
- */
+/** Limits in-flight request bytes per connection, user or node. At the limit, reading pauses; no request fails. */
 export class ByteBudget {
   readonly max: number;
   #used = 0;
@@ -19,7 +16,7 @@ export class ByteBudget {
     this.#used += bytes;
   }
 
-  /** True when there is room. Otherwise `wake` is called once there is. */
+  /** Returns true if the budget is not exhausted. Otherwise calls `wake` once half of it is free again. */
   hasCapacity(wake: () => void): boolean {
     if (this.#used < this.max) return true;
     this.#waiters.add(wake);

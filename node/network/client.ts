@@ -1,4 +1,4 @@
-/** A client's connection, as seen by the parts of a node that answer requests. */
+/** The interface through which request handlers use a client's connection. */
 import type { HopTracer } from '../../protocol/client/session/hops.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { clipText } from '../../protocol/fields.js';
@@ -6,28 +6,27 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { AccessRequirement } from '../../protocol/rights.js';
 
-/** The user that has logged in, and the SHA-256 of the secret that was shown. */
+/** An authenticated user, and the SHA-256 of the secret that the client presented. */
 export interface Login {
   readonly user: string;
   readonly hash: Buffer;
 }
 
-/** A request in words, and what it needs. */
+/** A human-readable description of a request, and the permissions that it requires. */
 export interface RequestDescription {
   readonly description: string;
   readonly needs: readonly AccessRequirement[];
-  /** Who has sent it, as it says itself; null where it says nothing of it. */
+  /** The user that the request claims to come from, or null if it names none. */
   readonly principal: string | null;
 }
 
-/** A request whose client wants to know where its time goes: what is noted on its way, until it is answered. */
+/** Collects timing details for a request that the client has asked to trace. */
 export class RequestTrace {
-  /** As in Told. */
+  /** The member that first had to confirm the read or store the data ('' if none), and whether it wrote to disk. */
   awaitedMember = '';
   wroteToDisk = false;
-  /** What the cache of this node has asked for it. */
+  /** The requests that this node's cache sent on behalf of the traced request. */
   hops: HopTracer | undefined;
-  /** Called once the request has its answer. */
   readonly onResponse: () => void;
 
   constructor(onResponse: () => void) {
@@ -35,39 +34,34 @@ export class RequestTrace {
   }
 }
 
-/** A client's connection. */
 export interface Client {
-  /** Connections that were opened later have greater numbers. */
+  /** Increases with each new connection, so a higher number identifies a newer connection. */
   readonly number: number;
-  /** The user that has logged in. Undefined for nodes, and where no login is needed: then everything is allowed. */
+  /** The authenticated user. Undefined for nodes and if authentication is disabled, and then everything is allowed. */
   readonly user?: string | undefined;
-  /** `host:port` of the other end of the connection. */
   readonly address?: string;
-  /** Sends the answer to a request, which ends it. */
+  /** Sends the response to a request, which completes that request. */
   respond(message: Message): void;
-  /** Sends what it was answered at once, so that it goes on while this turn does; or with the end of the turn, when more of it is under way. */
+  /** Flushes responses now if no other request is in flight. Otherwise they leave when the loop iteration ends. */
   flushIfIdle(): void;
   /**
-   * Calls `begin` when it is this request's turn for a long answer. Only a few long answers are made at a time, and none while the client has not read most of
-   * the earlier ones. `begin` calls `over` when it has answered.
+   * Queues a request with a large response. Only a few such responses are produced concurrently, and none until the
+   * client has read most of the earlier output. `produce` must call `done` after responding.
    */
   queueLargeResponse(produce: (done: () => void) => void): void;
-  /** True if a revocation has failed the request. It must still be answered, and that answer is dropped. */
+  /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
-  /** Sends a message that no request waits for. */
+  /** Sends an unsolicited message to the client. */
   push(message: Message): void;
-  /** The next request with that correlation is traced. */
+  /** Enables tracing for the next request with this correlation number. */
   startTrace(correlation: number, trace: RequestTrace): void;
-  /** The request, if it is traced. */
   traceOf(correlation: number): RequestTrace | undefined;
 }
 
-/** Answers a request with an error. */
 export function sendFailure(client: Client, correlation: number, error: ConcordError): void {
   client.respond({ kind: 'failure', correlation, ...toFailureFields(error) });
 }
 
-/** An error as the fields of a `failure`. */
 export function toFailureFields(error: ConcordError): Omit<MessageOf<'failure'>, 'kind' | 'correlation'> {
   const { code, definite, details } = error;
   return { code, message: clipText(error.message, LIMITS.message_length_max), definite, details };
@@ -85,7 +79,7 @@ export function observeResponse(client: Client, observe: (response: Message) => 
   return new Proxy(client, {
     get(target, name) {
       const member: unknown = name === 'answer' ? respond : Reflect.get(target, name);
-      // Private fields are only reachable through the connection itself.
+      // Bind methods to the connection, because its private fields are not accessible through the proxy.
       return typeof member === 'function' ? member.bind(target) : member;
     },
   });

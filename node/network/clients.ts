@@ -1,4 +1,4 @@
-/** The connections of clients: their running requests, and the limits at which a connection is no longer read. */
+/** Client connections, their in-flight requests, and the limits at which the node stops reading from them. */
 import { type Connection, createTrafficCounters } from '../../protocol/connection.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -11,49 +11,42 @@ import { type Client, type Login, type RequestDescription, type RequestTrace, to
 import { OpenRequests } from './open-requests.js';
 import { FairScheduler, UserShare } from './sharing.js';
 
-/**
- * When more bytes than this wait to be sent to a client, it gets an error instead of further results, and has to ask again. So it is not disconnected as too
- * slow.
- */
+/** Above this much queued output, a client gets retryable errors instead of results, so it is not dropped as slow. */
 const RESULTS_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
-/** Long answers that are made for one client at the same time. */
 const CONCURRENT_LARGE_RESPONSES_MAX = 8;
 
-/** A request of a user that has no response yet. */
+/** An authenticated user's request that has no response yet. */
 export interface TrackedRequest {
   readonly kind: Message['kind'];
   readonly description: RequestDescription;
 }
 
-/** The connection of one client. A request is running from `begin` to `answer`. */
+/** The connection of one client. A request is in flight from `beginRequest` until `respond`. */
 export class ClientConnection implements Client {
   readonly connection: Connection;
   readonly number: number;
-  /** The name that the client gave itself. */
+  /** The name that the client sent in its `hello`. */
   readonly name: string;
-  /** null when no login was needed, or when the client is a node. */
+  /** Null if authentication is disabled or the client is a node. */
   readonly login: Login | null;
-  /** The budgets that its requests count for: its own, its user's and the node's. */
+  /** The byte budgets that this connection's requests count against: its own, its user's and the node's. */
   readonly #budgets: readonly ByteBudget[];
-  /** What its user has under way; undefined where nobody logs in. */
+  /** The user's fair share of the node. Undefined if the client has not logged in. */
   readonly #share: UserShare | undefined;
-  /** How many of its requests are being carried out, and the bytes of large ones by correlation. */
+  /** The number of requests that the fair scheduler has started for this connection. */
   #runningCount = 0;
   readonly #runningBytes = new Map<number, number>();
   #isClosed = false;
   #inFlight = 0;
-  /** By correlation, the bytes of large requests. */
   readonly #largeRequestBytes = new Map<number, number>();
   #isAtRequestLimit = false;
-  /** True when one of the budgets has no room. */
   #isOverBudget = false;
   readonly #wake = () => this.#checkBudgets();
-  /** Number of long answers that are being made, and the requests that wait to begin one. */
   #largeResponseCount = 0;
   readonly #largeResponseQueue: ((done: () => void) => void)[] = [];
-  /** By correlation. Absent where nobody has traced anything, as nearly everywhere. */
+  /** Request traces by correlation number. Allocated lazily, because few connections trace requests. */
   #traces: Map<number, RequestTrace> | undefined;
-  /** Undefined where no login is needed. */
+  /** Undefined if the client has not logged in. */
   #openRequests: OpenRequests<TrackedRequest> | undefined;
 
   constructor(
@@ -84,12 +77,11 @@ export class ClientConnection implements Client {
     return this.#inFlight;
   }
 
-  /** Bytes of its running requests. */
   get requestBytes(): number {
     return this.#budgets[0]?.used ?? 0;
   }
 
-  /** A request has arrived, of so many bytes if it is large. When there are too many, the client is not read until half of them are answered. */
+  /** Counts a new request. `bytes` is 0 unless it is large. At the request limit, reading pauses until half finish. */
   beginRequest(correlation = 0, bytes = 0): void {
     this.#inFlight++;
     if (bytes > 0) this.#chargeBudgets(correlation, bytes);
@@ -98,7 +90,7 @@ export class ClientConnection implements Client {
     this.#updateReading();
   }
 
-  /** True when a request that has arrived may be carried out at once. Otherwise `later` has to be told how. */
+  /** Returns true if the request can start immediately. Otherwise the caller must pass it to `enqueue`. */
   tryStart(correlation: number, bytes: number): boolean {
     if (this.#share === undefined) return true;
     if (!this.#share.tryAcquire(bytes)) return false;
@@ -106,7 +98,7 @@ export class ClientConnection implements Client {
     return true;
   }
 
-  /** Calls `carryOut` when the user has less under way. */
+  /** Calls `execute` once the user's fair share allows another request. */
   enqueue(correlation: number, bytes: number, execute: () => void): void {
     this.#share?.enqueue(bytes, () => {
       if (this.#isClosed) return false;
@@ -151,7 +143,7 @@ export class ClientConnection implements Client {
     else this.connection.resume();
   }
 
-  /** The connection is closed, so its requests no longer count. */
+  /** Releases the budgets and the fair share that this closed connection's requests were using. */
   close(): void {
     for (const correlation of [...this.#largeRequestBytes.keys()]) this.#releaseBudgets(correlation);
     this.#isClosed = true;
@@ -176,13 +168,13 @@ export class ClientConnection implements Client {
     this.#updateReading();
   }
 
-  /** Records a request until it is answered, so that `cancel` can find it. */
+  /** Records a request until its response is sent, so that `cancel` can find it. */
   track(correlation: number, request: TrackedRequest): void {
     this.#openRequests ??= new OpenRequests();
     this.#openRequests.add(correlation, request);
   }
 
-  /** Fails the tracked requests for which `whyNot` returns an error. They count towards limits until their work ends. */
+  /** Fails the tracked requests for which `errorFor` returns an error. They count toward limits until they finish. */
   cancel(errorFor: (request: TrackedRequest | null) => ConcordError | null): void {
     for (const [correlation, error] of this.#openRequests?.cancel(errorFor) ?? [])
       this.#send({ kind: 'failure', correlation, ...toFailureFields(error) });
@@ -220,7 +212,7 @@ export class ClientConnection implements Client {
     this.onDrained();
   }
 
-  /** The client may have read what was sent. */
+  /** Starts queued large responses, as far as the concurrency limit and the connection's output buffer allow. */
   onDrained(): void {
     while (
       this.#largeResponseQueue.length > 0 &&
@@ -235,25 +227,25 @@ export class ClientConnection implements Client {
     }
   }
 
-  // Sending must not end the node: when an answer is too big for a frame, only this client gets an error.
+  // A response that is too large for a frame must fail only this client's request, not crash the node.
   #send(message: Message): void {
     try {
       this.connection.send(message);
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
-      // After a reconnect, the client requests the outcome that this push had, and gets the error as a response.
+      // After reconnecting, the client requests the outcome that this push contained, and gets the error then.
       if (!('correlation' in message)) {
         this.connection.refuse(error.code, error.message);
         return;
       }
-      // A reply may be about a command that has taken effect.
+      // The error is indefinite for a reply, because its command may have taken effect.
       const definite = error.definite && message.kind !== 'reply';
       this.connection.send({ ...toFailureFields(error), kind: 'failure', correlation: message.correlation, definite });
     }
   }
 }
 
-// The request has been carried out, and would not be carried out again.
+// The error is indefinite, because the request has been executed and only its response is dropped.
 function droppedResponseFailure(correlation: number): Message {
   const error = new ConcordError(
     'OVERLOADED',
@@ -262,7 +254,7 @@ function droppedResponseFailure(correlation: number): Message {
   return { kind: 'failure', correlation, ...toFailureFields(error), definite: false };
 }
 
-/** What all connections of a user share. */
+/** The state that all connections of one user share. */
 interface UserUsage {
   connections: number;
   readonly budget: ByteBudget;
@@ -276,13 +268,12 @@ function isInternalClient(name: string): boolean {
 /** All client connections of a node. */
 export class ClientRegistry {
   readonly traffic = createTrafficCounters();
-  /** Connections since the start. */
   openedCount = 0;
   readonly #clients = new Set<ClientConnection>();
   readonly budget = new ByteBudget(LIMITS.node_request_bytes_max);
   readonly #users = new Map<string, UserUsage>();
   readonly #fairScheduler: FairScheduler;
-  /** Number of connections that belong to caches or to nodes that transfer chunks. */
+  /** Number of connections from caches, or from nodes that transfer file chunks. */
   #internalCount = 0;
 
   constructor(scheduler: Scheduler) {
@@ -293,7 +284,7 @@ export class ClientRegistry {
     return this.#clients.size;
   }
 
-  /** Number of connections without those of caches and nodes, which stay connected to all nodes as long as they run. */
+  /** Counts connections except those of caches and nodes, which stay connected for as long as they run. */
   get applicationCount(): number {
     return this.#clients.size - this.#internalCount;
   }
@@ -317,7 +308,6 @@ export class ClientRegistry {
     if (user !== undefined && --user.connections === 0) this.#users.delete(client.user ?? '');
   }
 
-  /** Number of connections of a user. */
   connectionCountOf(user: string): number {
     return this.#users.get(user)?.connections ?? 0;
   }
@@ -332,7 +322,7 @@ export class ClientRegistry {
     return user;
   }
 
-  /** The most connections, and the most bytes of running requests, that any user has. */
+  /** The highest connection count and the highest in-flight request bytes of any user. */
   get highestUserUsage(): { readonly connections: number; readonly bytes: number } {
     const users = [...this.#users.values()];
     return {
@@ -341,17 +331,14 @@ export class ClientRegistry {
     };
   }
 
-  /** The most bytes of running requests that any client has. */
   get highestRequestBytes(): number {
     return Math.max(0, ...[...this.#clients].map(({ requestBytes }) => requestBytes));
   }
 
-  /** The most running requests that any client has. */
   get highestRequestCount(): number {
     return Math.max(0, ...[...this.#clients].map((client) => client.inFlight));
   }
 
-  /** The most bytes that wait to be sent to any client. */
   get highestOutgoingBytes(): number {
     return Math.max(0, ...[...this.#clients].map(({ connection }) => connection.pendingBytes));
   }

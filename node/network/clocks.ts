@@ -1,52 +1,43 @@
 /**
- * The date, according to the wall clocks of the members, so that a single wrong clock decides nothing. Each clock is read now and then; in between, and while
- * there is no link, its time goes on by the monotonic clock of this node. An answer that took long does not count, because it may tell a time that is long
- * past.
+ * Derives the wall-clock time from the clocks of all members, so that a single wrong clock has no effect. Each clock is
+ * sampled periodically. Between samples, and while a link is down, its time is extrapolated with this node's monotonic
+ * clock. A slow response is discarded, because its time may be stale.
  */
 import type { WrongClocks } from '../../protocol/node-state.js';
 import { quorumTime } from '../raft/quorum.js';
 import type { Configuration } from '../raft/types.js';
 
-/**
- * Interval between two readings of a clock, ms. When rates differ by 5 %, the error has grown to a quarter of a second by then. ASK_AGAIN_MS: the interval
- * while a member has not answered in time.
- */
+/** If clock rates differ by 5 %, the extrapolation error reaches 250 ms within one sampling interval. */
 const SAMPLE_INTERVAL_MS = 5000;
 const SAMPLE_RETRY_MS = 500;
-/** An answer that took longer than this does not count, ms. */
 const ROUND_TRIP_MS_MAX = 500;
 /**
- * For this long after the start of this process it is worth waiting for unknown clocks when the others do not agree, ms. When all nodes are restarted and one
- * clock is wrong, the last node to come may be the one that tells how long the stop was.
+ * For this long after startup, the node waits for unknown clocks if the known ones disagree. If all nodes restart and
+ * one clock is wrong, the last node to start may be the one that determines how long the outage was.
  */
 const STARTUP_WAIT_MS = 3000;
-/** A clock that has moved by more than this against this node's clock was set, ms: rates differ by less between two readings. */
+/** A clock that moves more than this between two samples was set, because drift alone moves it less. */
 const JUMP_THRESHOLD_MS = 1000;
 
-/**
- * Clocks that differ by at most this much count as equal, ms. The wrong one of them can make a date early by this much,
- * which leaves half of the permitted second for the error of the readings.
- */
+/** Clocks this close count as equal. The wrong one can use up half of the permitted 1 s error, sampling the rest. */
 const TOLERANCE_MS = 500;
 
-/** Errors of clocks are reported in whole minutes, because the report would change all the time otherwise. */
+/** Clock errors are reported in whole minutes, because the report would otherwise change constantly. */
 const MINUTE_MS = 60_000;
 
-/** What the clocks need from their node. */
 export interface MemberClocksHost {
-  /** Monotonic, ms. */
   now(): number;
-  /** The wall clock of this machine, ms since 1970. */
+  /** Returns this machine's wall-clock time, in ms since 1970. */
   wall(): number;
-  /** Asks a member for the time of its clock; the answer repeats `sent`. */
+  /** Requests a member's wall-clock time. The response echoes `sent`. */
   requestTime(member: string, sent: number): void;
-  /** Called when the date may differ from what was known. */
+  /** Called when the agreed wall-clock time may have jumped. */
   onClockJump(): void;
 }
 
-/** What a majority of the voters' clocks shows. */
+/** The time that a majority of the voters' clocks agree on. */
 interface ClockAgreement {
-  /** The earliest possible wall time minus the monotonic time, ms. Undefined if no majority agrees. */
+  /** The earliest possible wall-clock time minus the monotonic time, in ms. Undefined if no majority agrees. */
   readonly offset: number | undefined;
   readonly spread: number;
 }
@@ -54,13 +45,12 @@ interface ClockAgreement {
 export class MemberClocks {
   readonly #self: string;
   readonly #host: MemberClocksHost;
-  /** By member: its wall clock minus the monotonic clock of this node, ms. */
+  /** Each member's wall-clock time minus this node's monotonic time, in ms. */
   readonly #offsets = new Map<string, number>();
-  /** When each clock is read next: that of this machine, and those of connected members that understand the question. */
+  /** When to sample each clock next: the local clock, and those of connected members that support `clock_ask`. */
   readonly #nextSampleAt = new Map<string, number>();
-  /** The earliest of these. */
   #earliestSampleAt = Number.NEGATIVE_INFINITY;
-  /** The time of a majority, minus the monotonic clock. Forgotten at each reading. */
+  /** Caches the majority's clock offset per Raft configuration. Each new clock sample clears the cache. */
   #agreements = new WeakMap<Configuration, ClockAgreement>();
   readonly #startupWaitUntil: number;
 
@@ -71,7 +61,7 @@ export class MemberClocks {
     this.#nextSampleAt.set(self, Number.NEGATIVE_INFINITY);
   }
 
-  /** There is a link to a member that understands the question. */
+  /** Call only for members that support `clock_ask`. */
   onLinkUp(member: string): void {
     this.#sample(member, this.#host.now());
   }
@@ -80,13 +70,11 @@ export class MemberClocks {
     this.#scheduleSample(member, Number.POSITIVE_INFINITY);
   }
 
-  /** A member has answered. */
   onTimeResponse(member: string, sent: number, wall: number): void {
     const now = this.#host.now();
     if (now - sent <= ROUND_TRIP_MS_MAX) this.#recordSample(member, wall, now);
   }
 
-  /** Called in every turn. */
   onIterationEnd(now: number): void {
     if (now < this.#earliestSampleAt) return;
     for (const [member, at] of this.#nextSampleAt) if (now >= at) this.#sample(member, now);
@@ -96,7 +84,7 @@ export class MemberClocks {
     return this.#earliestSampleAt;
   }
 
-  /** The date by a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
+  /** Returns the majority's wall-clock time in ms since 1970, 0 if unknown, or undefined if it may be known soon. */
   time(configuration: Configuration): number | undefined {
     const { offset, spread } = this.#agreement(configuration);
     const now = this.#host.now();
@@ -108,14 +96,14 @@ export class MemberClocks {
   }
 
   /**
-   * How much later than `time` the true time can be, ms. It is 0 if the right clocks outvote a wrong one. If only two
-   * clocks of three are known and they differ, either can be the wrong one, so the spread is their difference.
+   * Returns how much later than `time` the true time can be, in ms. This is 0 if the correct clocks outvote a wrong
+   * one. If only two of three clocks are known and they differ, either can be wrong, so it is their difference.
    */
   spread(configuration: Configuration): number {
     return this.#agreement(configuration).spread;
   }
 
-  /** Members whose clocks are wrong, as far as this node can tell; null when there are none. */
+  /** Returns the members whose clocks appear wrong to this node, or null if there are none. */
   findWrongClocks(members: readonly string[]): WrongClocks | null {
     const agreed = quorumTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsets.get(id));
     const reference = agreed ?? this.#offsets.get(this.#self) ?? 0;
@@ -130,7 +118,7 @@ export class MemberClocks {
     let agreement = this.#agreements.get(configuration);
     if (agreement === undefined) {
       const earliest = quorumTime(configuration, (id) => this.#offsets.get(id));
-      // The same rule on negated clocks yields the earliest time that a majority has not passed.
+      // Applied to negated offsets, `quorumTime` yields the earliest time that a majority has not passed.
       const latest = negate(quorumTime(configuration, (id) => negate(this.#offsets.get(id))));
       const spread = earliest === undefined || latest === undefined ? 0 : Math.ceil(latest - earliest);
       agreement = { offset: earliest, spread: spread > TOLERANCE_MS ? spread : 0 };

@@ -1,22 +1,15 @@
-/**
- * Injected faults of the links to other members: messages pass at once, late or never. Connections stay open and nobody is notified, as when a cable is cut.
- * Only nodes that allow fault injection have this.
- */
+/** Injects link faults, if the node allows it. Messages are delayed or dropped silently, and connections stay open. */
 import type { Random, Scheduler, Timer } from '../../protocol/env.js';
 import type { Message } from '../../protocol/messages.js';
 
-/** Most delayed messages on one link. Further ones are lost, as in a router that is full. */
+/** Maximum number of delayed messages per link. Further messages are dropped, as by a congested router. */
 export const DELAYED_MESSAGES_MAX = 65_536;
 
-/** The faults of one link. */
 export interface LinkFaults {
-  /** Messages of this node to the peer are dropped. */
   readonly dropsOutgoing: boolean;
-  /** Messages of the peer to this node are dropped. */
   readonly dropsIncoming: boolean;
-  /** Delay of messages from this node, ms. They stay in order. */
+  /** Delay of outgoing messages. Their order is preserved. */
   readonly delay_ms: number;
-  /** Share of this node's messages that are lost, 0 to 100. */
   readonly loss_percent: number;
 }
 
@@ -34,7 +27,6 @@ interface FaultyLink {
   timer: Timer | null;
 }
 
-/** The links of a node to the other members, with their faults. */
 export class LinkFaultInjector {
   readonly #scheduler: Scheduler;
   readonly #random: Random;
@@ -46,7 +38,7 @@ export class LinkFaultInjector {
     this.update(peers);
   }
 
-  /** Takes over the present members: a link to a new one has no faults, and the faults of a removed one are forgotten. */
+  /** Sets the current members. A new member's link has no faults, and a removed member's faults are discarded. */
   update(peers: readonly string[]): void {
     for (const [peer, { timer }] of this.#links) {
       if (peers.includes(peer)) continue;
@@ -61,12 +53,11 @@ export class LinkFaultInjector {
     return [...this.#links.keys()];
   }
 
-  /** The faults of the link to `peer`. */
   faultsOf(peer: string): LinkFaults {
     return this.#links.get(peer)?.faults ?? NO_FAULTS;
   }
 
-  /** Changes the faults of a link. Delayed messages are lost when the link is cut, and arrive when its delay becomes shorter. */
+  /** Changes a link's faults. Delayed messages are dropped if the link is cut, and sent now if its delay shrinks. */
   set(peer: string, change: Partial<LinkFaults>): void {
     const link = this.#links.get(peer);
     if (link === undefined) return;
@@ -79,23 +70,21 @@ export class LinkFaultInjector {
     this.#armTimer(link);
   }
 
-  /** Removes all faults of a link. */
   heal(peer: string): void {
     this.set(peer, NO_FAULTS);
   }
 
-  /** True when messages are dropped in at least one direction: then no connection can come up. */
+  /** Returns true if the link drops messages in at least one direction, so that no connection can be established. */
   isCut(peer: string): boolean {
     const { dropsOutgoing, dropsIncoming } = this.faultsOf(peer);
     return dropsOutgoing || dropsIncoming;
   }
 
-  /** True when messages from `peer` arrive. */
   canReceiveFrom(peer: string): boolean {
     return !this.faultsOf(peer).dropsIncoming;
   }
 
-  /** Passes a message to `peer`: calls `send` now, later or never. */
+  /** Applies the link's faults to an outgoing message: calls `send` immediately, after a delay or never. */
   sendWithFaults(peer: string, message: Message, send: () => void): void {
     const link = this.#links.get(peer);
     if (link === undefined) {
@@ -128,7 +117,7 @@ export class LinkFaultInjector {
   }
 }
 
-// An introduction is sent only once on each connection. A bad cable could not lose it without breaking the connection.
+// An introduction is sent once per connection, and a real network could not lose it without breaking the connection.
 function isDroppable(message: Message): boolean {
   return message.kind !== 'introduction';
 }

@@ -1,7 +1,4 @@
-/**
- * The features that members exchange in `hello` and `welcome`, each as `name:value`, and the versions that follow from
- * them. Every release ignores names that it does not know.
- */
+/** The `name:value` features that members exchange in `hello` and `welcome`. Every release ignores unknown names. */
 import { ownValue } from '../../protocol/records.js';
 import { ENTRIES_VERSION } from '../raft/run.js';
 import type { Identity } from '../storage/identity.js';
@@ -11,18 +8,17 @@ import { entryVersionOf, findOutdatedMember, type VersionSources } from './outda
 const RELAYED_VERSIONS_MAX = 56;
 
 /**
- * `start`: name of the sender's present start. `met`: name of the newest start of the receiver that the sender has met. `election_ms`: the sender's election
- * timeout. `entries`: the newest version of log entries (raft/run.ts) that the sender understands. `entries_of_n2`: the newest version that n2 understands, as
- * far as the sender knows.
+ * `start`: the sender's current boot ID. `met`: the receiver's latest boot ID that the sender has seen. `election_ms`:
+ * the sender's election timeout. `entries`: the highest log entry version that the sender supports. `entries_of_n2`:
+ * the highest version that member n2 supports, as far as the sender knows.
  */
 type Feature = 'start' | 'met' | 'election_ms' | 'entries' | `entries_of_${string}`;
 
-/** The value of a feature, '' when the other side did not send it. */
+/** Returns the value of a feature, or '' if the peer did not send it. */
 export function featureValue(features: readonly string[], name: Feature): string {
   return features.find((feature) => feature.startsWith(`${name}:`))?.slice(name.length + 1) ?? '';
 }
 
-/** The versions of entries that other members understand, as the sender tells them. */
 function parseRelayedVersions(features: readonly string[]): [id: string, version: number][] {
   return features.flatMap((feature): [string, number][] => {
     const [, id, version] = /^entries_of_(.+):(\d+)$/.exec(feature) ?? [];
@@ -35,9 +31,8 @@ export class MemberFeatures {
   readonly #election_ms: number;
   /** The features in each member's last `hello` or `welcome`. */
   readonly #received = new Map<string, readonly string[]>();
-  /** The newest entry version that each member has announced. */
   readonly #announcedVersions = new Map<string, number>();
-  /** Entry versions that members have relayed, for members that this node may never have met. */
+  /** Entry versions that peers have relayed, for members to which this node may never have connected. */
   #relayedVersions: ReadonlyMap<string, number> = new Map();
 
   constructor(identity: () => Identity, election_ms: number) {
@@ -64,7 +59,7 @@ export class MemberFeatures {
 
   record(peer: string, features: readonly string[]): void {
     this.#received.set(peer, features);
-    // The first release does not send this feature.
+    // The first release does not send the `entries` feature.
     this.#announcedVersions.set(peer, Number(featureValue(features, 'entries')) || 1);
     this.#relayedVersions = new Map([...this.#received.values()].flatMap(parseRelayedVersions));
   }
@@ -78,17 +73,17 @@ export class MemberFeatures {
     return featureValue(this.#received.get(peer) ?? [], name);
   }
 
-  /** The election timeout of a member, ms; Infinity if it is unknown. */
+  /** Returns a member's election timeout in ms, or Infinity if it is unknown. */
   electionTimeoutOf(peer: string): number {
     return Number(this.get(peer, 'election_ms')) || Number.POSITIVE_INFINITY;
   }
 
-  /** True if the member has announced support for entries of `version`, and for the messages introduced with them. */
+  /** Returns true if the member supports log entries of `version`, and the messages introduced with that version. */
   supports(peer: string, version: number): boolean {
     return (this.#announcedVersions.get(peer) ?? 1) >= version;
   }
 
-  /** Returns a member that could not follow a log with entries of `version`, or '' (outdated.ts). */
+  /** Returns a member that could not replicate log entries of `version`, or '' if there is none. */
   findOutdated(version: number, isVoter: (id: string) => boolean = () => true): string {
     return findOutdatedMember(Object.keys(this.#identity().members), this.#versionSources(), version, isVoter);
   }

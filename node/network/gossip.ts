@@ -1,18 +1,18 @@
-/** Exchanges status with the connected members: free disk space, catch-up after a start, clocks and addresses. */
+/** Exchanges status with the connected members: free disk space, catch-up after startup, clocks and addresses. */
 import type { Message } from '../../protocol/messages.js';
 import type { Environment } from '../world/world.js';
 import type { MemberClocks } from './clocks.js';
 import type { MemberFeatures } from './features.js';
 import type { PeerLinks } from './peers.js';
 
-/** The entry version from which members know each message. From `addresses` on, they also send pongs during a frame. */
+/** The entry version that introduced each message. Version 4 and later also send pongs while receiving a frame. */
 const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4 } as const;
 
-/** The time for a ping and its pong in addition to an election timeout, ms. */
+/** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
 const PING_ALLOWANCE_MS = 1000;
-/** Minimum election timeout for the deadlines of links, ms: a new link costs more than a short stall. */
+/** Link timeouts assume at least this election timeout, because reconnecting costs more than a short stall. */
 export const ELECTION_MS_MIN = 1000;
-/** While a 0.2.0 member receives a large frame, it may send nothing but a `clock_ask` at this interval, ms. */
+/** While a 0.2.0 member receives a large frame, it may send nothing but a `clock_ask` at this interval. */
 const LEGACY_IDLE_MS = 5000;
 
 export class Gossip {
@@ -38,7 +38,7 @@ export class Gossip {
     this.#election_ms = election_ms;
   }
 
-  /** True until this node has caught up after its start. */
+  /** True from startup until this node has caught up with its Raft groups. */
   get isBehind(): boolean {
     return this.#isBehind;
   }
@@ -47,12 +47,11 @@ export class Gossip {
     return this.#peersLowOnSpace.size > 0;
   }
 
-  /** The connected members that have not reported a nearly full disk. */
   peersWithSpace(): string[] {
     return this.#peers.connected().filter((id) => !this.#peersLowOnSpace.has(id));
   }
 
-  /** The connected members that can lead immediately: they have disk space and have caught up. */
+  /** Returns the connected members that can lead immediately, because they have disk space and have caught up. */
   readyPeers(): string[] {
     return this.peersWithSpace().filter((id) => !this.#peersBehind.has(id));
   }
@@ -68,7 +67,7 @@ export class Gossip {
     for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'behind', is: false });
   }
 
-  /** How long a working link to the member can be idle, ms. */
+  /** Returns how long a healthy link to the member can be idle, in ms. */
   idleTimeoutOf(peer: string): number {
     const peerElection_ms = this.#features.electionTimeoutOf(peer);
     const election_ms = Math.max(
@@ -84,7 +83,7 @@ export class Gossip {
   onLinkUp(peer: string, isBootstrapped: boolean): void {
     if (this.#isLowOnSpace) this.#send(peer, { kind: 'room', lacking: true });
     if (this.#isBehind) this.#send(peer, { kind: 'behind', is: true });
-    // The request precedes all Raft messages, so a member that votes for this node has already reported its clock.
+    // The clock request precedes all Raft messages, so a member that votes for this node has reported its clock.
     if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
     const others = this.#peers.connected().filter((id) => id !== peer);
     if (isBootstrapped && others.length > 0)

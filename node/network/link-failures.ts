@@ -1,14 +1,13 @@
-/** Why this node cannot reach each member, for its state and its log. */
+/** Records why this node cannot reach each member, for the node's status and its log. */
 import type { Scheduler } from '../../protocol/env.js';
 import type { LinkFailure } from '../../protocol/node-state.js';
 
-/** Minimum interval between two log lines about one member, ms. */
+/** Minimum interval between two log lines about the same unreachable member. */
 const LOG_INTERVAL_MS_MIN = 5000;
 
 export interface LinkFailureHandlers {
-  /** The result of `LinkFailures.of` has changed. */
   onLinkFailureChanged(): void;
-  /** Called once for each change of cause. A change that comes too soon is reported with a later failed attempt. */
+  /** Called when the cause of a link failure changes. A rate-limited change is reported on a later failed attempt. */
   onUnreachable(peer: string, failure: LinkFailure): void;
 }
 
@@ -41,7 +40,7 @@ export class LinkFailures {
     this.#handlers.onUnreachable(peer, failure);
   }
 
-  /** The member is connected, or is no longer a member. */
+  /** Call when the member has connected or has left the cluster. */
   clear(peer: string): void {
     this.#current.delete(peer);
     const logged = this.#logged.get(peer);

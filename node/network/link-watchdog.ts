@@ -1,20 +1,17 @@
-/**
- * Closes links to members that have gone silent. TCP alone keeps such a connection for a quarter of an hour, and after a
- * long partition it retransmits only about once a minute.
- */
+/** Closes unresponsive links, which TCP keeps for 15 minutes and retries only once a minute after a long partition. */
 import type { Connection } from '../../protocol/connection.js';
 import { startDeadline } from '../../protocol/deadline.js';
 import type { Scheduler, Timer } from '../../protocol/env.js';
 
-/** Interval between checks, ms. Silence is counted in checks, so that a stall of this process counts only once. */
+/** Idle time is counted in checks, not in elapsed time, so that a stall of this process counts as only one interval. */
 const CHECK_INTERVAL_MS = 500;
-/** Factor for the silence that is allowed while a connection is slow. */
+/** A link's idle timeout is multiplied by this while the connection is slow. */
 const SLOW_LINK_FACTOR = 4;
 
 interface WatchedLink {
   readonly idle_ms_max: number;
   readonly onTimeout: (idle_ms: number) => void;
-  /** Bytes received by the last check: a part of a large frame counts too. */
+  /** Bytes received as of the last check. Counting bytes makes a partly received frame count as activity. */
   receivedBytes: number;
   idle_ms: number;
 }
@@ -28,7 +25,7 @@ export class LinkWatchdog {
     this.#scheduler = scheduler;
   }
 
-  /** Watches a connection for as long as it is open. Only a quiet connection is pinged. */
+  /** Monitors a connection until it closes, and pings it whenever it is idle. */
   watch(connection: Connection, idle_ms_max: number, onTimeout: (idle_ms: number) => void): void {
     this.#links.set(connection, { idle_ms_max, onTimeout, receivedBytes: -1, idle_ms: 0 });
     this.#schedule();

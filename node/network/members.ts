@@ -1,4 +1,4 @@
-/** Decides which nodes are members of the cluster, persists that knowledge, and admits links only to those nodes. */
+/** Tracks and persists which nodes are members of the cluster, and accepts peer links only from those nodes. */
 
 import type { CloseReason, Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -24,34 +24,31 @@ export interface MembershipOptions {
   /** The initial members: the configuration of every Raft group before its first entry. */
   readonly initialMembers: readonly string[];
   readonly shards: number;
-  /** Addresses of members from the settings. They take precedence over those on the cluster map. */
+  /** Member addresses from the settings. They take precedence over the addresses on the cluster map. */
   readonly members: ReadonlyMap<string, string>;
-  /** The `join` setting: addresses at which the node also looks for members that it cannot reach. */
+  /** The `join` setting: additional addresses to try for members that the node cannot reach. */
   readonly join?: readonly string[];
   readonly identity: Identity;
   readonly raft: { readonly election_ms: number };
-  /** Only on a node that allows fault injection. */
+  /** Present only if the node allows fault injection. */
   readonly faults?: { readonly peerHandlers: LinkFaultInjector };
 }
 
-/** Events for the node, about the other members and its own membership. */
 export interface MembershipHandlers extends LinkFailureHandlers {
-  /** Called once, when this node is or has become a member. It may promise nothing before the durable `identity` says so too. */
+  /** Called once this node is a member. It must not vote or ack entries until the durable `identity` records that. */
   onBootstrapped(): void;
   saveIdentity(identity: Identity, done: () => void): void;
-  /** This node is not the member that it claims to be, and must stop. */
+  /** Called if this node's data does not match the cluster's record of it. The node must stop. */
   stop(error: Error): void;
   onLinkUp(peer: string): void;
   onLinkDown(peer: string, reason: CloseReason): void;
-  /** A member refuses this node, or is refused by it. Called again only when the reason changes. */
+  /** Called when a member rejects this node or is rejected by it. Called again only if the reason changes. */
   onRejection(peer: string, error: ConcordError): void;
-  /** The address of a member has changed. */
   onAddressChanged(): void;
   onPeerMessage(peer: string, message: Message): void;
-  /** By the clocks of the members, the date may differ from what was known. */
+  /** Called when the wall-clock time that the members agree on may have jumped. */
   onClockJump(): void;
   onOutputQueued(connection: Connection): void;
-  /** True when that node is a former member. */
   wasRemoved(id: string): boolean;
 }
 
@@ -63,15 +60,15 @@ export class Membership {
   readonly #options: MembershipOptions;
   readonly #address: () => string;
   readonly #handlers: MembershipHandlers;
-  /** By member, why it last refused this node or was refused. */
+  /** The last reason for which each member rejected this node or was rejected by it. */
   readonly #lastRejections = new Map<string, string>();
-  /** By member, the number of messages that it has sent, without pings and pongs. */
+  /** The number of messages received from each member, excluding pings and pongs. */
   readonly #messageCounts = new Map<string, number>();
   readonly #bootstrap: Bootstrap;
   readonly #faultInjector: LinkFaultInjector | null;
   #hasReportedBootstrap = false;
 
-  /** `address` returns where this node is reached. */
+  /** `address` returns this node's advertised address. */
   constructor(env: Environment, options: MembershipOptions, address: () => string, handlers: MembershipHandlers) {
     this.#options = options;
     this.#address = address;
@@ -84,7 +81,7 @@ export class Membership {
       acceptWelcome: (peer, welcome, connection) => this.#acceptWelcome(peer, welcome, connection),
       onLinkUp: (peer) => {
         this.#lastRejections.delete(peer);
-        // What hello or welcome said may be outdated by now.
+        // The state that was sent in `hello` or `welcome` may be stale by now.
         this.#sendIntroduction(peer);
         this.gossip.onLinkUp(peer, this.identity.bootstrapped);
         handlers.onLinkUp(peer);
@@ -119,7 +116,6 @@ export class Membership {
     this.gossip = new Gossip(env, this, raft.election_ms);
   }
 
-  /** Begins to connect to the other members. */
   start(): void {
     if (this.#bootstrap.start().action === 'remember') this.#persistAndAnnounce();
     this.#reportIfBootstrapped();
@@ -127,22 +123,22 @@ export class Membership {
     this.peers.start(recorded === this.#address() ? '' : recorded);
   }
 
-  /** What this node knows about itself and the others, as far as it is durable. */
+  /** The last persisted identity of this node, which includes its list of members. */
   get identity(): Identity {
     return this.#bootstrap.durableIdentity;
   }
 
-  /** All other members, as far as known now, durable or not. */
+  /** Returns the IDs of all other members, including those that are not persisted yet. */
   peerIds(): string[] {
     return Object.keys(this.#bootstrap.identity.members);
   }
 
-  /** All members, this node included. */
+  /** Returns the IDs of all members, including this node. */
   allIds(): string[] {
     return [this.#options.id, ...this.peers.ids()].sort();
   }
 
-  /** The first members as they were when the cluster was founded. Only for a node that was one of them. */
+  /** Returns the members that bootstrapped the cluster. Valid only on a node that was one of them. */
   initialMembers(): JoiningNode[] {
     const { node, incarnation, firstMembers, members } = this.identity;
     return firstMembers.map((id) => [
@@ -152,35 +148,31 @@ export class Membership {
     ]);
   }
 
-  /** The address of a member; '' for a node that is none. */
+  /** Returns a member's address, or '' if the node is not a member. */
   addressOf(id: string): string {
     return id === this.#options.id ? this.#address() : this.peers.addressOf(id);
   }
 
-  /**
-   * Takes over the other members from the cluster's map, as of an index of `c`. From now on there are links to these and to no other nodes. False when nothing
-   * has changed. `own`: the address of this node on the map.
-   */
+  /** Adopts the cluster map's members at index `asOf`, and updates the links. Returns false if nothing changed. */
   updateMembers(others: ReadonlyMap<string, MemberInfo>, asOf: number, ownAddress?: string): boolean {
     if (this.#bootstrap.updateMembers(others, asOf, ownAddress).action !== 'remember') return false;
-    // A member that may get promises has to be known after a crash too (raft/repair.ts).
+    // Persist before connecting, because a member that may get votes or acks must still be known after a crash.
     this.#persistIdentity(() => this.#updateLinks());
     return true;
   }
 
-  /** Judges the hello of a node that claims to be a member: null when it is accepted. */
+  /** Validates the `hello` of a node that claims to be a member. Returns null if the node is accepted. */
   admit(hello: MessageOf<'hello'>): ConcordError | null {
     const error = this.#admitPeer(hello) ?? this.#acceptFeatures(hello);
     if (error?.code === 'UNKNOWN_MEMBER') this.#discoverMember(hello);
     return error;
   }
 
-  /** The number of messages that have come from a member, without pings and pongs. */
+  /** Returns the number of messages received from a member, excluding pings and pongs. */
   messageCountFrom(peer: string): number {
     return this.#messageCounts.get(peer) ?? 0;
   }
 
-  /** A message has come from a member, on any connection. */
   receive(peer: string, message: Message): void {
     if (message.kind === 'pong') return;
     this.#messageCounts.set(peer, this.messageCountFrom(peer) + 1);
@@ -194,7 +186,7 @@ export class Membership {
       this.#handlers.onPeerMessage(peer, message);
   }
 
-  /** An error when an injected fault cuts this node off from the member, else null. */
+  /** Returns an error if an injected fault partitions this node from the member, and null otherwise. */
   partitionError(peer: string): ConcordError | null {
     if (this.#faultInjector?.isCut(peer) !== true) return null;
     return new ConcordError(
@@ -203,29 +195,29 @@ export class Membership {
     );
   }
 
-  /** The data of a group is no longer damaged. `done` is called when that is recorded. */
+  /** Persists that a Raft group's corrupt data has been repaired, then calls `done`. */
   markRepaired(group: string, done: () => void): void {
     this.#bootstrap.markRepaired(group);
     this.#persistIdentity(done);
   }
 
-  /** Persists the list of skipped log entries, then calls `done`. */
   saveSkipped(skipped: readonly SkippedEntry[], done: () => void): void {
     this.#bootstrap.setSkippedEntries(skipped);
     this.#persistIdentity(done);
   }
 
   /**
-   * Learns of a member that joined while this node was away. Such a member may lead `c` by now, and so may be the only one that can bring this node up to date.
-   * It is believed when it names this very cluster and this node's incarnation, which only a member can have told it, and when its map is newer than this
-   * node's: otherwise it would have been removed since. It is accepted at its next attempt.
+   * Adds a member that joined while this node was away. That member may now lead the coordination group, and so be the
+   * only one that can bring this node up to date. It is trusted if it names this exact cluster and this node's
+   * incarnation, which it can only have learned from a member, and if its cluster map is newer than this node's
+   * (otherwise it has since been removed). Its next connection attempt is accepted.
    */
   #discoverMember({ id, cluster, bootstrapped, recorded, as_of, incarnation, address }: MessageOf<'hello'>): void {
     const { identity } = this.#bootstrap;
     const knowsThisNode =
       bootstrapped && identity.bootstrapped && cluster === identity.cluster && recorded === identity.incarnation;
     const others = Object.keys(identity.members);
-    // A node that uses many invented names must not fill the identity.
+    // The member limit keeps a peer that invents many names from bloating the stored identity.
     if (!knowsThisNode || as_of <= identity.asOf || others.includes(id) || others.length >= LIMITS.members_max - 1)
       return;
     this.#bootstrap.addMember(id, { incarnation, address });
@@ -233,8 +225,8 @@ export class Membership {
   }
 
   /**
-   * Takes the features of a member, with the newest start of this node that it has met: if this node does not know that start, its data folder is an older
-   * copy.
+   * Records a member's features. They include the latest boot ID of this node that the member has seen. If this node
+   * does not know that boot ID, its data directory is an outdated copy, and it stops.
    */
   #acceptFeatures({ id, features }: Pick<MessageOf<'hello'>, 'id' | 'features'>): ConcordError | null {
     const { starts, repairing, shards, bootstrapped } = this.identity;
@@ -257,20 +249,20 @@ export class Membership {
     );
   }
 
-  // Note the start of a member only after the member has learned which start this node met before: that may be what shows the member that its data folder is an
-  // older copy.
+  // Record a member's new boot ID only after sending it the previous one, which is how the member detects that its data
+  // directory is an outdated copy.
   #recordBootId(peer: string): void {
     if (this.#bootstrap.recordBootId(peer, this.features.get(peer, 'start'))) this.#persistIdentity(() => {});
   }
 
-  /** The other members and their addresses on the cluster map, or ''. */
+  /** Maps each other member to its address on the cluster map, or to '' if it has none. */
   #recordedAddresses(): Map<string, string> {
     const { members, addresses } = this.identity;
     const ids = isComplete(this.identity) ? Object.keys(members) : [...this.#options.members.keys()];
     return new Map(ids.map((id) => [id, ownValue(addresses, id) ?? '']));
   }
 
-  /** Keeps links to the known members, and to no other nodes. */
+  /** Opens links to the known members and closes all others. */
   #updateLinks(): void {
     const addresses = this.#recordedAddresses();
     this.#faultInjector?.update([...addresses.keys()]);
@@ -315,7 +307,7 @@ export class Membership {
     if (fault !== null) return fault;
     const { members, asOf } = this.#bootstrap.identity;
     const details = { as_of: asOf };
-    // A node of another cluster can dial an address that this node has taken over. REMOVED would make it stop for good.
+    // Another cluster's node can dial an address that this node has taken over. REMOVED would stop it permanently.
     const isForeign = isComplete(introduction) && introduction.cluster !== this.#bootstrap.identity.cluster;
     if (!isForeign && ownValue(members, id) === undefined && this.#handlers.wasRemoved(id))
       return new ConcordError('REMOVED', `${id} was removed from the cluster`, { details });
@@ -334,8 +326,8 @@ export class Membership {
     }
   }
 
-  // A member remembers another incarnation of this node. A bootstrapped node has its data, whatever others think. And a member that was away, or is reading its
-  // log anew, may not have reached the entry yet that made this node a member.
+  // UNKNOWN_MEMBER does not stop a bootstrapped node, which knows that it has its data. A rejection based on an older
+  // cluster map does not stop the node either, because the peer may not have applied the entry that added it.
   #onRejectedByPeer(peer: string, error: ConcordError): void {
     this.#reportRejection(peer, error);
     const isNotMember = error.code === 'REMOVED' || (!this.identity.bootstrapped && error.code === 'UNKNOWN_MEMBER');
@@ -343,14 +335,14 @@ export class Membership {
     if (isNotMember && Number(as_of) >= this.identity.asOf) this.#handlers.stop(error);
   }
 
-  // The next attempt follows soon, and will most likely end in the same way.
+  // Report only a changed reason, because the next attempt follows soon and usually fails in the same way.
   #reportRejection(peer: string, error: ConcordError): void {
     if (this.#lastRejections.get(peer) === error.message) return;
     this.#lastRejections.set(peer, error.message);
     this.#handlers.onRejection(peer, error);
   }
 
-  // What this node knows has to be durable before others are told, and before this node makes promises that depend on it.
+  // The identity must be durable before it is announced, and before this node casts votes or acks that depend on it.
   #persistAndAnnounce(): void {
     this.#persistIdentity(() => {
       for (const peer of this.peers.ids()) this.#sendIntroduction(peer);
@@ -367,11 +359,12 @@ export class Membership {
     });
   }
 
-  // Nodes that met this one earlier wait until it is complete, or a member.
+  // Peers that connected earlier are waiting to learn that this node knows all members or is bootstrapped.
   #sendIntroduction(peer: string): void {
     const { cluster, incarnation, bootstrapped, members } = this.identity;
     if (!isComplete(this.identity)) return;
-    // An introduction is sent only once on each connection. If the member cannot hear it, close the connection: there will be a new one when the fault is over.
+    // An introduction is sent only once per connection. If an injected fault would drop it, close the connection, so
+    // that a new one is opened after the fault ends.
     const fault = this.partitionError(peer);
     if (fault !== null) this.peers.disconnect(peer, fault);
     else

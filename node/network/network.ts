@@ -1,4 +1,4 @@
-/** The port of a node: accepts clients and members. */
+/** Listens on the node's port, and accepts connections from clients and members. */
 
 import { accept, type Connection } from '../../protocol/connection.js';
 import type { Listener, Socket, SocketHandlers } from '../../protocol/env.js';
@@ -17,23 +17,20 @@ import type { PeerLinks } from './peers.js';
 import { ClientProxy } from './relays.js';
 import { IdleTimeout } from './silence.js';
 
-/** Most connections that have not sent a hello yet, also as a share of the descriptors that the process may have. */
+/** Connections that have not sent a `hello` are limited to this number, and to a fraction of the file descriptors. */
 const HANDSHAKES_MAX = 256;
 const HANDSHAKE_DESCRIPTOR_FRACTION = 1 / 4;
-/** Descriptors that are kept for files. */
 const RESERVED_FILE_DESCRIPTORS = 128;
-/** A feature for clients: this node knows the messages for appending to files. */
+/** Advertises to clients that this node supports the messages for appending to files. */
 const FEATURE_APPENDS = 'appends:1';
-/** A feature for clients: every member supports `queue.batch`. */
+/** Advertises to clients that every member supports `queue.batch`. */
 const FEATURE_BATCHES = 'batches:1';
-/** A feature for clients: this node sends pongs while a large frame arrives, and while it has paused reading. */
+/** Advertises to clients that this node sends pongs while a large frame arrives and while it has paused reading. */
 const FEATURE_RECEIPTS = 'receipts:1';
-/** Least number of connections, however few descriptors there are: enough for all members and for some clients. */
+/** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 
-/**
- * The connections that a process with that many descriptors may have. `known`: those of clients and members. `silent`: those that have not sent a hello yet.
- */
+/** Derives the limits on established connections and on pending handshakes from the file descriptor limit. */
 export function connectionLimits(
   descriptors = Number.POSITIVE_INFINITY,
   configured: number = LIMITS.connections_max,
@@ -43,18 +40,16 @@ export function connectionLimits(
   return { established: Math.min(configured, Math.max(CONNECTIONS_MIN, available)), handshakes };
 }
 
-/** Handlers of a connection that was turned away. */
 const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 export interface NetworkOptions extends MembershipOptions {
   readonly listen: string;
-  /** The address at which others reach this node. Default, also for '': the `listen` address. */
+  /** The address at which peers and clients reach this node. If absent or '', it is the `listen` address. */
   readonly advertise?: string;
-  /** Most connections, if there are descriptors for them. Default: `connections_max`. */
+  /** Maximum number of connections, if there are enough file descriptors. Default: `connections_max`. */
   readonly connections?: number;
 }
 
-/** Events of clients and members. */
 export interface NetworkHandlers extends MembershipHandlers {
   readonly audit?: {
     logFailedLogin(address: string, secret: Buffer, error: ConcordError): void;
@@ -63,29 +58,24 @@ export interface NetworkHandlers extends MembershipHandlers {
   onClientConnected(client: ClientConnection): void;
   onClientClosed(client: ClientConnection): void;
   onClientMessage(client: ClientConnection, message: Message): void;
-  /**
-   * Finds the user with this secret: within the call if this node knows, else as soon as it has asked. An error means that there is no such user, or that it
-   * cannot be found out.
-   */
+  /** Authenticates a secret, synchronously if it is known locally. Fails if no user has it or the lookup fails. */
   authenticate(secret: Buffer, done: (result: Login | ConcordError) => void): void;
 }
 
 export class Network {
   readonly clients: ClientRegistry;
   readonly members: Membership;
-  /** Links to the other members. */
   readonly peers: PeerLinks;
   readonly proxy: ClientProxy;
   readonly #env: Environment;
   readonly #limits: ReturnType<typeof connectionLimits>;
   readonly #options: NetworkOptions;
   readonly #handlers: NetworkHandlers;
-  /** Identifies this process to clients: a client that connects to the same process again can ask for the outcome of a request. */
+  /** Identifies this process. A client that reconnects to the same process can query the outcome of a request. */
   readonly #instanceId: string;
   #listener: Listener | null = null;
   readonly #handshakes = new PendingHandshakes();
   readonly #idleTimeout: IdleTimeout;
-  /** Logins with a wrong secret, and connections for which there was no room. */
   failedLogins = 0;
   rejectedConnections = 0;
   #isClosing = false;
@@ -108,37 +98,36 @@ export class Network {
     return this.#options.shards;
   }
 
-  /** Most connections, if there are descriptors for them. */
+  /** The configured connection limit. The file descriptor limit can make the effective limit lower. */
   get connections_max(): number {
     return this.#options.connections ?? LIMITS.connections_max;
   }
 
-  /** Connections that have not said hello yet. */
   get pendingHandshakes(): number {
     return this.#handshakes.size;
   }
 
-  /** Most such connections. When another one comes, the oldest is closed. */
+  /** At this number of pending handshakes, a new connection evicts the oldest. */
   get handshakes_max(): number {
     return this.#limits.handshakes;
   }
 
-  /** Most client connections. Places for all members are kept free. */
+  /** The limit on client connections, after reserving one connection for each peer. */
   get clients_max(): number {
     return this.#limits.established - this.peers.ids().length;
   }
 
-  /** The address at which others reach this node. */
+  /** The address at which peers and clients reach this node. */
   get address(): string {
     return this.#options.advertise || (this.#listener?.address ?? this.#options.listen);
   }
 
-  /** The address at which this node reaches itself: the one for others may not work from here. */
+  /** The address at which this node connects to itself, because the advertised address may not work locally. */
   get localAddress(): string {
     return this.#listener?.address ?? this.#options.listen;
   }
 
-  /** Begins to listen, then connects to the other members. */
+  /** Starts listening, then connects to the other members. */
   open(done: (error: Error | null, listener: Listener | null) => void): void {
     this.#env.network.listen(
       this.#options.listen,
@@ -152,7 +141,7 @@ export class Network {
     );
   }
 
-  /** Closes the port and all connections, after their queued messages were sent. */
+  /** Closes the listener and all connections, after sending their queued messages. */
   close(done: () => void): void {
     this.#isClosing = true;
     this.#idleTimeout.stop();
@@ -178,7 +167,7 @@ export class Network {
       const { id } = this.#options;
       if (hello.to === '' || hello.to === id) return this.#respondToHello(hello);
       if (hello.role === 'client') return this.#proxyToMember(hello, connection, login);
-      // What the sender knows of the member that it wanted says nothing about this one.
+      // Ignore the rest of the `hello`, because it describes the intended member and not this node.
       return new ConcordError('WRONG_NODE', `expected node ${hello.to} at this address, but found ${id}`, {
         details: { id },
       });
@@ -193,7 +182,7 @@ export class Network {
         this.#handlers.audit?.logFailedLogin(socket.remote, hello.auth, error);
         return error;
       }
-      // Copied, because the login can end after the receive buffer was reused.
+      // Copy the secret, because the login can finish after the receive buffer has been reused.
       const secret = Buffer.from(hello.auth);
       let isAsync = false;
       let response: ReturnType<typeof admit> = null;
@@ -203,7 +192,7 @@ export class Network {
           this.failedLogins++;
           this.#handlers.audit?.logFailedLogin(socket.remote, secret, result);
         } else if (!connection.isHandshaking) {
-          // The connection has ended during the login, so there is nothing to welcome or to relay.
+          // The connection closed during the login, so there is nothing to accept or proxy.
           return;
         } else if (this.clients.connectionCountOf(result.user) >= this.clients_max / 2) {
           response = new ConcordError(
@@ -253,8 +242,8 @@ export class Network {
   }
 
   /**
-   * Makes room for a new connection; false when there is none, and the caller has to try again later. Where nodes use certificates, each address gets only a
-   * few connections at a time, and one whose handshake waits for this node is never closed for another.
+   * Evicts a pending handshake if necessary, and returns false if the new connection must be rejected. With TLS, each
+   * host gets only a few pending handshakes, and a handshake that is waiting for this node is never evicted.
    */
   #reserveHandshakeSlot({ certified, remote }: Socket): boolean {
     const isUnknownHost = certified !== undefined && !this.peers.isMemberHost(remote);
@@ -325,7 +314,7 @@ export class Network {
     );
   }
 
-  // A client may name no cluster, the name that people gave it, or the full name of the cluster that it met before.
+  // A client can send no cluster name, the configured name, or the full name from an earlier connection.
   #matchesCluster(cluster: string): boolean {
     if (cluster === '' || cluster === this.members.identity.cluster) return true;
     const ownName = clusterName(this.members.identity.cluster);

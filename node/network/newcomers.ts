@@ -1,4 +1,4 @@
-/** Accepted connections that have not said hello yet, longest first, and how many there are from each address. */
+/** Accepted connections that have not sent a `hello` yet, oldest first, with a count for each remote host. */
 import type { Socket } from '../../protocol/env.js';
 import { hostOf } from './peers.js';
 
@@ -10,12 +10,11 @@ export class PendingHandshakes {
     return this.#sockets.size;
   }
 
-  /** From the host of that address. */
   countFromHost(remote: string): number {
     return this.#countByHost.get(hostOf(remote)) ?? 0;
   }
 
-  /** The one that has said nothing for longest; those that wait for this node have said something. */
+  /** The oldest connection whose handshake is not waiting for this node. */
   get oldestIdle(): Socket | undefined {
     for (const socket of this.#sockets) if (socket.waits !== true) return socket;
     return undefined;
@@ -26,7 +25,6 @@ export class PendingHandshakes {
     this.#adjustCount(socket, 1);
   }
 
-  /** It has said hello, or is gone. */
   delete(socket: Socket): void {
     if (this.#sockets.delete(socket)) this.#adjustCount(socket, -1);
   }

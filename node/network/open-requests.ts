@@ -1,7 +1,7 @@
-/** The unanswered requests of one connection, so that a revoked permission can end them. */
+/** Tracks a connection's in-flight requests, so that they can be cancelled if a permission is revoked. */
 
 interface OpenRequest<T> {
-  /** Null if the client has reused the correlation, so that responses cannot be matched to requests. */
+  /** Null if the client has reused the correlation number, so that responses cannot be matched to requests. */
   request: T | null;
   pendingResponses: number;
   isCancelled: boolean;
@@ -19,7 +19,7 @@ export class OpenRequests<T> {
     }
   }
 
-  /** A request has its response. Returns false if the response must be dropped, because the request was cancelled. */
+  /** Completes a request. Returns false if its response must be dropped because the request was cancelled. */
   complete(correlation: number): boolean {
     const open = this.#byCorrelation.get(correlation);
     if (open === undefined) return true;
@@ -27,7 +27,7 @@ export class OpenRequests<T> {
     return !open.isCancelled;
   }
 
-  /** Cancels the requests for which `whyNot` returns an error, and returns these errors by correlation. */
+  /** Cancels the requests for which `errorFor` returns an error, and returns those errors by correlation number. */
   cancel<E>(errorFor: (request: T | null) => E | null): Map<number, E> {
     const errors = new Map<number, E>();
     for (const [correlation, open] of this.#byCorrelation) {

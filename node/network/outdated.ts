@@ -1,31 +1,32 @@
 /**
- * Finds members that cannot follow new kinds of entries. While a cluster is updated node by node, nodes of the older release refuse entries (raft/run.ts) that
- * they do not know: their replicas stop at the first one, and with a majority of them the group stops.
+ * Finds members that do not support a log entry version. During a rolling upgrade, a replica on an older release stops
+ * at the first entry that it does not support, and if a majority does so, the Raft group stops.
  */
 import { ownValue } from '../../protocol/records.js';
 import { versionOfBootId } from '../storage/starts.js';
 
-/** What is known about the other members. */
+/** The sources from which a node learns which log entry version each other member supports. */
 export interface VersionSources {
-  /** The newest version of entries that each member has told this process to understand. */
+  /** The highest entry version that each member has announced to this process. */
   readonly announced: ReadonlyMap<string, number>;
-  /** The newest start of each member that this node has met. This is on its disk. */
+  /** The latest boot ID of each member that this node has seen. It is persisted, and encodes an entry version. */
   readonly bootIds: Readonly<Record<string, string>>;
-  /** What others have told about members that this node may never have met. */
+  /** Entry versions that peers have relayed, for members to which this node may never have connected. */
   readonly relayed: ReadonlyMap<string, number>;
 }
 
-/** The newest version of entries that a member understands; undefined when it is not known. */
+/** Returns the highest log entry version that a member supports, or undefined if it is unknown. */
 export function entryVersionOf(id: string, { announced, bootIds, relayed }: VersionSources): number | undefined {
   const bootId = ownValue(bootIds, id);
   return announced.get(id) ?? (bootId === undefined ? relayed.get(id) : versionOfBootId(bootId));
 }
 
 /**
- * A member that could not follow a log with entries of `version`, or ''. For a member that is away, its last answer counts; after a restart of this node, the
- * name of the member's last start does: otherwise nothing new would be possible while any member is down. Members that joined later are known from others. A
- * member that nobody has met counts as outdated only where it has a vote, because a learner that stops delays nobody. A member that is known to be older counts
- * everywhere, because a group can move to it at any time.
+ * Returns a member that could not replicate entries of `version`, or ''. For a member that is down, its last
+ * announcement counts, or its last boot ID if this node has restarted; otherwise no new feature would work while any
+ * member is down. Versions of members that joined later are relayed by peers. An unknown version counts as outdated
+ * only for a voter, because a stopped learner delays nothing. A member that is known to be older always counts, because
+ * a Raft group can move to it at any time.
  */
 export function findOutdatedMember(
   members: readonly string[],

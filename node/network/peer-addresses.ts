@@ -1,43 +1,43 @@
 /**
- * The addresses at which one member may be listening. Any source can be outdated, and after a move the members may have
- * no quorum to agree on new addresses. So the node tries all of them: the handshake shows who is really there.
+ * The candidate addresses of one member. Any source can be stale, and after a move the members may lack the quorum to
+ * agree on new addresses. The node therefore tries all of them, and the handshake identifies the listener.
  */
 export class PeerAddresses {
-  /** From the `peers` setting. */
+  /** The member's address from the `peers` setting. */
   readonly #configured: string;
-  /** From the cluster map. */
+  /** The member's address from the cluster map. */
   #recorded: string;
-  /** From the member's last hello or welcome, or from a later change of the map. */
+  /** The address from the member's last `hello` or `welcome`, or from a later change of the cluster map. */
   #announced = '';
-  /** From another node. */
+  /** The address at which another node reported finding the member. */
   #hinted = '';
-  /** Where this node last dialled the member successfully. */
+  /** The address at which this node last dialled the member successfully. */
   #lastReached = '';
   #attempts = 0;
 
-  /** An unknown address is ''. */
+  /** Pass '' for an unknown address. */
   constructor(configured: string, recorded: string) {
     this.#configured = configured;
     this.#recorded = recorded;
   }
 
-  /** The address to give to clients. */
+  /** The member's address as it is given to clients. */
   get advertised(): string {
     return this.#announced || this.#configured || this.#recorded;
   }
 
-  /** All distinct addresses, the most promising first. */
+  /** All distinct candidate addresses, the most likely first. */
   get all(): string[] {
     const all = [this.#lastReached, this.#configured, this.#recorded, this.#announced, this.#hinted];
     return [...new Set(all)].filter((address) => address !== '');
   }
 
-  /** True if `next` starts a new round through the addresses. */
+  /** True if the next dial attempt starts a new round through the candidate addresses. */
   get isRoundOver(): boolean {
     return this.#attempts === 0;
   }
 
-  /** The address for the next attempt. Every second one goes to the most promising address. `seeds` are tried last. */
+  /** Returns the next address to dial. Every second attempt uses the most likely one, and `seeds` are tried last. */
   next(seeds: readonly string[]): string {
     const [first = '', ...others] = [...this.all, ...seeds];
     const round = others.length === 0 ? [first] : others.flatMap((other) => [first, other]);
@@ -46,7 +46,7 @@ export class PeerAddresses {
     return address;
   }
 
-  /** The member's own word outranks the map while it is connected. */
+  /** Sets the address from the cluster map. While the member is connected, its announced address takes precedence. */
   setRecorded(address: string, isConnected: boolean): void {
     if (address === this.#recorded) return;
     const isFirst = this.#recorded === '';
@@ -56,7 +56,7 @@ export class PeerAddresses {
     this.#lastReached = '';
   }
 
-  /** A link is up. `dialled` is '' if the member opened it. */
+  /** Records the addresses of a new link. `dialled` is '' if the member opened the connection. */
   onConnected(announced: string, dialled: string): void {
     const hasMoved = announced !== '' && announced !== (this.#announced || this.#recorded || announced);
     if (dialled !== '') this.#lastReached = dialled;
@@ -66,7 +66,7 @@ export class PeerAddresses {
     this.#attempts = 0;
   }
 
-  /** Returns false if the address was known already. */
+  /** Adds an address that another node has reported. Returns false if it was already known. */
   addHint(address: string): boolean {
     if (this.all.includes(address)) return false;
     this.#hinted = address;

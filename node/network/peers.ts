@@ -1,7 +1,7 @@
 /**
- * Links to the other members: one connection for each pair, opened again after a random delay when it is lost. The node with the smaller id dials. The other
- * one dials only when it has waited for long: its address may have changed, or it may have been removed without knowing it.
- * A link that goes silent is replaced (link-watchdog.ts), and every known address of a member is tried (peer-addresses.ts).
+ * Maintains one connection to each other member, and redials with jittered backoff if it is lost. The node with the
+ * smaller ID dials. The other node dials only after a long wait, because its address may have changed or it may have
+ * been removed without knowing. An unresponsive link is replaced, and every known address of a member is tried.
  */
 import { isAddress, parseAddress } from '../../protocol/address.js';
 import {
@@ -22,25 +22,20 @@ import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
 import { LinkWatchdog } from './link-watchdog.js';
 import { PeerAddresses } from './peer-addresses.js';
 
-/** Delay before a lost link is dialled again, ms: doubles from REDIAL_MS_MIN to REDIAL_MS_MAX. */
 const REDIAL_BACKOFF_MS_MIN = 20;
 const REDIAL_BACKOFF_MS_MAX = 200;
-/** Delay before the passive side dials, ms. */
+/** Delay before the node with the larger ID also dials a missing link. */
 const PASSIVE_DIAL_DELAY_MS = 3000;
-/** Delay before the next attempt if a name did not resolve, ms: the resolver is shared with other programs. */
+/** Longer retry delay after a failed DNS lookup, because other processes share the resolver. */
 const DNS_RETRY_MS = 700;
 
-/** Events of the links. */
 export interface PeerLinkHandlers extends LinkFailureHandlers {
-  /** The hello to send to `peer`. */
   createHello(peer: string): MessageOf<'hello'>;
-  /** A node has answered. Returns whether the link may be kept; false when the node was refused or will be. */
+  /** Validates a peer's `welcome`. Returns false if the peer has been or will be rejected. */
   acceptWelcome(peer: string, welcome: MessageOf<'welcome'>, connection: Connection): boolean;
-  /** The other node has refused this one. */
   onRejectedByPeer(peer: string, error: ConcordError): void;
-  /** The silence after which the link to `peer` is replaced, ms. */
+  /** Returns the idle time in ms after which the link to `peer` is replaced. */
   idleTimeoutOf(peer: string): number;
-  /** The result of `addressOf` has changed for a member. */
   onAddressChanged(): void;
   onLinkUp(peer: string): void;
   onLinkDown(peer: string, reason: CloseReason): void;
@@ -50,13 +45,12 @@ export interface PeerLinkHandlers extends LinkFailureHandlers {
 
 export interface PeerLinksOptions {
   readonly self: string;
-  /** Addresses by member, from the `peers` setting. */
+  /** Member addresses by node ID, from the `peers` setting. */
   readonly configured: ReadonlyMap<string, string>;
-  /** Addresses of unnamed members, from the `join` setting. */
+  /** Addresses from the `join` setting, whose node IDs are unknown. */
   readonly seeds: readonly string[];
-  /** While an attempt gets no response, a hedged attempt starts at this interval, ms. */
+  /** While a connection attempt gets no response, a hedged attempt starts at this interval. */
   readonly hedge_ms: number;
-  /** Injected faults. */
   readonly faultInjector: LinkFaultInjector | null;
 }
 
@@ -64,22 +58,20 @@ interface PeerLink {
   readonly id: string;
   readonly addresses: PeerAddresses;
   connection: Connection | null;
-  /** The attempt that gets the full handshake timeout, for a member that is merely slow. */
+  /** The primary connection attempt. It gets the full handshake timeout, in case the member is only slow. */
   dialling: Connection | null;
-  /** The newest attempt besides `dialling`, which TCP retries ever more rarely during an outage. */
+  /** The latest hedged attempt, needed because TCP backs off the primary attempt's retries during an outage. */
   hedge: Connection | null;
   hedgeTimer: Timer | null;
-  /** True if a link has been up since this node started. */
   hasEverConnected: boolean;
   backoff_ms: number;
   redialTimer: Timer | null;
-  /** How often the link went down. */
   disconnectCount: number;
-  /** Counts for all connections of the member. */
+  /** Traffic counters, summed over all connections to this member. */
   readonly traffic: TrafficCounters;
 }
 
-/** The host of an address. An IPv4 address may come in the form of IPv6. */
+/** Returns the host of an address, converting an IPv4-mapped IPv6 address to IPv4. */
 export function hostOf(address: string): string {
   return isAddress(address) ? parseAddress(address).host.replace(/^::ffff:/, '') : '';
 }
@@ -93,11 +85,11 @@ export class PeerLinks {
   readonly #peers = new Map<string, PeerLink>();
   readonly #watchdog: LinkWatchdog;
   readonly #failures: LinkFailures;
-  /** Addresses that may belong to any member: those from `join`, and those that moved members have vacated. */
+  /** Addresses that may belong to any member: those from `join`, and the former addresses of members that moved. */
   readonly #seeds: Set<string>;
   #isStopped = false;
 
-  /** `members` maps ids to the addresses on the cluster map, or to ''. This node's own entry is skipped. */
+  /** `members` maps node IDs to their address on the cluster map, or to ''. This node's own entry is skipped. */
   constructor(env: Env, options: PeerLinksOptions, members: ReadonlyMap<string, string>, handlers: PeerLinkHandlers) {
     this.#env = env;
     this.#self = options.self;
@@ -110,7 +102,7 @@ export class PeerLinks {
     for (const [id, address] of members) this.#add(id, address);
   }
 
-  /** Takes over the members as of an index of `c`: dials new ones, and closes the links to former ones. */
+  /** Sets the members as of cluster map index `asOf`: dials new members, and closes the links to removed ones. */
   update(members: ReadonlyMap<string, string>, asOf: number): void {
     for (const [id, peer] of this.#peers) if (!members.has(id)) this.#remove(peer, asOf);
     for (const [id, address] of members) {
@@ -124,9 +116,9 @@ export class PeerLinks {
     }
   }
 
-  /** Begins to dial. `vacated`: this node's former address if it has moved, else ''. */
+  /** Starts dialling the members. `formerAddress` is this node's previous address if it has moved, otherwise ''. */
   start(formerAddress: string): void {
-    // The others do not know the new address, so this node does not wait for them to dial.
+    // After a move, peers do not know this node's new address, so it must not wait for them to dial.
     const hasMoved = formerAddress !== '';
     if (hasMoved) this.#seeds.add(formerAddress);
     for (const peer of this.#peers.values())
@@ -158,72 +150,62 @@ export class PeerLinks {
     return this.#peers.get(id)?.connection != null;
   }
 
-  /** Counts of what was sent to and received from a member. */
   trafficOf(id: string): TrafficCounters {
     return this.#peers.get(id)?.traffic ?? createTrafficCounters();
   }
 
-  /** How often the link to a member went down. */
   disconnectCountOf(id: string): number {
     return this.#peers.get(id)?.disconnectCount ?? 0;
   }
 
-  /** Bytes that wait to be sent to a member. */
   outgoingBytesOf(id: string): number {
     return this.#peers.get(id)?.connection?.pendingBytes ?? 0;
   }
 
-  /** The address at which clients reach a member. */
+  /** Returns the address at which clients reach a member. */
   addressOf(id: string): string {
     return this.#peers.get(id)?.addresses.advertised ?? '';
   }
 
-  /** Why there is no link to a member; undefined if there is one, or if no attempt has failed yet. */
+  /** Returns why the link to a member is down, or undefined if it is up or no attempt has failed yet. */
   failureOf(id: string): LinkFailure | undefined {
     return this.#failures.failureOf(id);
   }
 
-  /** True when a connection from that address may be a member's: it comes from the same host. */
   isMemberHost(remote: string): boolean {
     const host = hostOf(remote);
     return [...this.#peers.values()].some(({ addresses }) => addresses.all.map(hostOf).includes(host));
   }
 
-  /** Queues a message. It is dropped when the link is down. */
+  /** Queues a message for a member, or drops it if the link is down. */
   send(id: string, message: Message): void {
     const connection = this.#peers.get(id)?.connection;
     if (connection == null) return;
     if (this.#faultInjector === null) connection.send(message);
-    // A delayed message is bound to its connection: if that closes meanwhile, the message is lost and never reaches the next connection.
+    // A delayed message belongs to its connection. If that closes, the message is lost, not sent on the next one.
     else this.#faultInjector.sendWithFaults(id, message, () => connection.send(message));
   }
 
-  /**
-   * Dials a member without a link at once, even if the other side should dial. That side may believe that the old link still works, and notice nothing as long
-   * as it has nothing to send.
-   */
+  /** Dials now, even if the member normally dials, because an idle member may not notice that the old link is dead. */
   dialNow(id: string): void {
     const peer = this.#peers.get(id);
     if (peer?.connection !== null || peer.dialling !== null) return;
     this.#dial(peer);
   }
 
-  /** Closes a link because of a bad message; the dialling side opens it again. */
+  /** Closes the link to a member with an error. The dialling side then reconnects. */
   disconnect(id: string, { code, message, details }: ConcordError): void {
     this.#peers.get(id)?.connection?.refuse(code, message, details);
   }
 
-  /** Another node has found the member at this address. If there is no link, a new address is dialled at once. */
+  /** Adds an address at which another node found the member. If the link is down, dials a new address immediately. */
   addAddressHint(id: string, address: string): void {
     const peer = this.#peers.get(id);
     if (peer?.connection !== null || !isAddress(address) || !peer.addresses.addHint(address)) return;
     this.#dial(peer, address);
   }
 
-  /**
-   * Takes a new connection, which replaces an existing link: the other side knows best that the old one is gone.
-   * `dialled` is '' if the member opened the connection.
-   */
+  /** Installs a new link, replacing the old one, which the peer knows is dead. `dialled` is '' for an inbound link. */
   adopt(id: string, advertised: string, connection: Connection, dialled = ''): void {
     const peer = this.#peers.get(id);
     if (peer === undefined || this.#isStopped) {
@@ -241,7 +223,7 @@ export class PeerLinks {
     peer.redialTimer?.cancel();
     peer.redialTimer = null;
     connection.shareCounters(peer.traffic);
-    // An attempt that has sent its hello stays: the member will replace this link with it.
+    // Keep an attempt that has already sent its `hello`, because the member will replace this link with it.
     peer.hedgeTimer?.cancel();
     for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.isConnecting) attempt.destroy();
     const previous = peer.addresses.advertised;
@@ -257,7 +239,6 @@ export class PeerLinks {
     if (peer.addresses.advertised !== previous) this.#handlers.onAddressChanged();
   }
 
-  /** A connection of a member has closed. */
   onClosed(id: string, connection: Connection, reason: CloseReason): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
@@ -291,7 +272,7 @@ export class PeerLinks {
     return peer;
   }
 
-  // Queued messages are still sent: they may be the last that the node gets.
+  // Queued messages are still sent, because they may be the last that the removed node receives.
   #remove(peer: PeerLink, asOf: number): void {
     const { id, connection, dialling, redialTimer } = peer;
     this.#peers.delete(id);
@@ -320,12 +301,12 @@ export class PeerLinks {
     peer.backoff_ms = Math.min(REDIAL_BACKOFF_MS_MAX, peer.backoff_ms * 2);
   }
 
-  /** Starts an attempt. If one is running already, the new attempt is its hedge. */
+  /** Starts a connection attempt. If one is already in progress, the new attempt is a hedged one. */
   #dial(peer: PeerLink, address?: string): void {
     if (this.#isStopped) return;
     peer.redialTimer?.cancel();
     peer.redialTimer = null;
-    // While a fault cuts the link, no connection can come up.
+    // No connection can be established while an injected fault cuts the link.
     if (this.#faultInjector?.isCut(peer.id)) {
       this.#scheduleRedial(peer);
       return;
@@ -346,7 +327,7 @@ export class PeerLinks {
     peer.hedge = null;
   }
 
-  /** The seeds that may be the new address of a member. Once the member has been connected, they are older news. */
+  /** Returns the seed addresses to which a member may have moved. They are obsolete once it has been connected. */
   #seedsFor({ hasEverConnected }: PeerLink): string[] {
     if (hasEverConnected || this.#seeds.size === 0) return [];
     const inUse = ({ connection, addresses }: PeerLink) =>
@@ -381,7 +362,7 @@ export class PeerLinks {
   #onDialFailed(peer: PeerLink, address: string, { failureCause }: Connection, { error, message }: CloseReason): void {
     if (this.#isStopped || peer.connection !== null || this.#peers.get(peer.id) !== peer) return;
     const cause = failureCause ?? (error === null ? 'network' : classifyRejection(error));
-    // Only the first address is reported, or the cause would change with every attempt.
+    // Record only failures at the most likely address. Otherwise the reported cause would change with every attempt.
     if (address === peer.addresses.all[0])
       this.#failures.record(peer.id, { cause, address, message: error?.message ?? message });
     const actualId = error?.code === 'WRONG_NODE' ? error.details['id'] : undefined;

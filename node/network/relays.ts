@@ -1,7 +1,8 @@
 /**
- * Relays. A client that cannot reach a member sends its hello to another node and names the member in it. That node connects to the member and passes all bytes
- * on, without reading them. So one address is enough to use the whole cluster, even through a tunnel or past a cut link. Where nodes use certificates, the
- * relay does not show its own to the member, because the member would take the client for a node.
+ * Proxies client connections. A client that cannot reach a member sends its `hello` to another node and names the
+ * member in it. That node connects to the member and forwards all bytes without parsing them. One address is therefore
+ * enough to use the whole cluster, even through a tunnel or around a broken link. With TLS, the proxy does not present
+ * its certificate, because the member would then treat the client as a node.
  */
 import type { Connection } from '../../protocol/connection.js';
 import type { Env, Network, Scheduler, Socket, SocketHandlers } from '../../protocol/env.js';
@@ -10,7 +11,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { addMessage } from '../../protocol/wire.js';
 
-/** Longest wait for a member to answer, ms. After that, the client has to try again by itself. */
+/** If the target member does not respond within this time, the proxy closes the connection and the client retries. */
 const RESPONSE_TIMEOUT_MS = 2000;
 
 export class ClientProxy {
@@ -19,22 +20,21 @@ export class ClientProxy {
   readonly #isPartitioned: (member: string) => boolean;
   readonly #clients = new Set<Socket>();
 
-  /** `isCut`: true while an injected fault cuts this node off from that member. */
+  /** `isPartitioned` returns true while an injected fault partitions this node from the member. */
   constructor({ network, scheduler }: Env, isPartitioned: (member: string) => boolean) {
     this.#network = network;
     this.#scheduler = scheduler;
     this.#isPartitioned = isPartitioned;
   }
 
-  /** Number of clients that are being relayed. */
   get size(): number {
     return this.#clients.size;
   }
 
-  /** Connects a client that has sent a hello to the member at `address`. The member judges the hello, and welcomes or refuses the client. */
+  /** Forwards a client's `hello` and connection to the member at `address`, which accepts or rejects the client. */
   forward(client: Connection, hello: MessageOf<'hello'>, address: string): void {
     let hasResponded = false;
-    // Reads no faster than the other side accepts.
+    // Apply backpressure: read no faster than the destination accepts data.
     const pipe = (chunk: Buffer, from: Socket, to: Socket) => {
       if (this.#isPartitioned(hello.to)) from.destroy();
       else if (!to.write(Buffer.from(chunk))) from.pause();
@@ -63,18 +63,17 @@ export class ClientProxy {
         this.#closeGracefully(downstream);
       },
     };
-    // A client that has shown the certificate of the cluster is a node, so the relay may show its own.
+    // A client that presented the cluster's certificate is a node, so the proxy can present its own certificate.
     const upstream = this.#network.connect(address, handlers, { asNobody: downstream.certified !== true });
     const timeout = this.#scheduler.after(RESPONSE_TIMEOUT_MS, () => hasResponded || upstream.destroy());
     this.#clients.add(downstream);
   }
 
-  /** Closes all relays. */
   close(): void {
     for (const client of this.#clients) this.#closeGracefully(client);
   }
 
-  /** Sends what is queued, then closes the socket, even if the other side does not. */
+  /** Sends the queued data, then closes the socket even if the remote side does not. */
   #closeGracefully(socket: Socket): void {
     socket.end();
     this.#scheduler.after(LIMITS.linger_ms_max, () => socket.destroy());

@@ -1,43 +1,41 @@
 /**
- * Shares a node among its users. While several of them ask for something, none has more than a small part under way: what a user asks beyond that waits here, so
- * that the others do not wait behind it. A user who is alone has the whole node.
+ * Shares a node fairly among its users. While several users are active, each can have only a few requests in flight.
+ * Further requests are queued here, so that they do not delay other users. A sole active user has no limit.
  *
- * A request in flight can wait for a later request of the same user: an append waits for the previous append's commit,
- * and a read waits for a near cache to return its line. So each user also has a guaranteed rate, at which requests start
- * however many are in flight.
+ * An in-flight request can depend on a later request of the same user: an append waits for the previous append's
+ * commit, and a read waits for a near cache to relinquish its cache line. Each user therefore also has a guaranteed
+ * rate, at which requests start regardless of how many are in flight.
  */
 import type { Scheduler, Timer } from '../../protocol/env.js';
 
-/** A user counts as there until this long after his last request has ended, ms. */
+/** A user counts as active for this long after their last request has finished. */
 const ACTIVE_WINDOW_MS = 100;
 /**
- * Requests of one user that are carried out at a time, and their bytes: one may have more. The bytes decide how long a turn of a node takes, and a command of
- * somebody else waits for several turns.
+ * Per-user limits on in-flight requests and their bytes. A single request can exceed the byte limit. The bytes
+ * determine how long a loop iteration takes, and another user's command waits for several iterations.
  */
 const IN_FLIGHT_MAX = 64;
 const IN_FLIGHT_BYTES_MAX = 32 << 10;
 
-/** The guaranteed rate is TOGETHER_MAX requests or BYTES_MAX bytes in this time, ms. */
+/** Each user is guaranteed `IN_FLIGHT_MAX` requests or `IN_FLIGHT_BYTES_MAX` bytes per interval of this length. */
 const RATE_INTERVAL_MS = 10;
-/** Large requests postpone the next guaranteed start by at most this time, ms. */
+/** Large requests postpone a user's next guaranteed start by at most this time. */
 const DEBT_MS_MAX = 50;
 
-/** A request that waits until earlier ones have ended. */
 interface QueuedRequest {
   readonly bytes: number;
-  /** False when nobody wants it any more. */
+  /** Starts the request. Returns false if it is no longer needed. */
   readonly start: () => boolean;
 }
 
-/** The users who ask this node for something. */
+/** Tracks which users are active on this node. */
 export class FairScheduler {
   readonly scheduler: Scheduler;
-  /** Users with requests under way. */
   readonly #busyUsers = new Set<UserShare>();
-  /** Who of the others has ended last, and when. */
+  /** The user who most recently became idle. */
   #lastIdleUser: UserShare | undefined;
   #lastIdleAt = Number.NEGATIVE_INFINITY;
-  /** When somebody else than that one has ended. */
+  /** When a user other than `#lastIdleUser` last became idle. */
   #otherUserIdleAt = Number.NEGATIVE_INFINITY;
 
   constructor(scheduler: Scheduler) {
@@ -48,7 +46,6 @@ export class FairScheduler {
     this.#busyUsers.add(user);
   }
 
-  /** The user has nothing under way any more. */
   markIdle(user: UserShare): void {
     this.#busyUsers.delete(user);
     if (user !== this.#lastIdleUser) {
@@ -66,14 +63,14 @@ export class FairScheduler {
   }
 }
 
-/** What one user has under way. */
+/** Limits and queues the requests of one user. */
 export class UserShare {
   readonly #fairScheduler: FairScheduler;
   #requests = 0;
   #bytes = 0;
   readonly #queue: QueuedRequest[] = [];
   #isDraining = false;
-  /** After this time, monotonic ms, the guaranteed rate allows another request. Every request that starts counts. */
+  /** The monotonic time after which the guaranteed rate allows another request. Every started request advances it. */
   #guaranteedAt = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
 
@@ -81,7 +78,7 @@ export class UserShare {
     this.#fairScheduler = fairScheduler;
   }
 
-  /** True when a request may begin at once. Otherwise it has to wait. */
+  /** Counts a request and returns true if it can start immediately. Otherwise the caller must use `enqueue`. */
   tryAcquire(bytes: number): boolean {
     if (this.#queue.length > 0 || !this.#hasCapacity()) return false;
     this.#charge(bytes);

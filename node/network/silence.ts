@@ -1,4 +1,4 @@
-/** Closes connections of clients that are gone without having closed them: a living client sends something now and then, if only `ping`. */
+/** Closes the connections of clients that have disappeared. A live client sends at least a periodic `ping`. */
 import type { Scheduler, Timer } from '../../protocol/env.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { ClientConnection } from './clients.js';
@@ -8,7 +8,7 @@ const CHECKS_PER_TIMEOUT = 10;
 export class IdleTimeout {
   readonly #scheduler: Scheduler;
   readonly #clients: () => Iterable<ClientConnection>;
-  /** For each client, the number of bytes received, and since when it has not changed, monotonic ms. */
+  /** The number of bytes received from each client, and the monotonic time at which that number last changed. */
   readonly #activity = new WeakMap<ClientConnection, { readonly bytes: number; readonly since: number }>();
   #timer: Timer | null = null;
 
@@ -17,7 +17,7 @@ export class IdleTimeout {
     this.#clients = clients;
   }
 
-  /** Begins to check, unless checks are running. */
+  /** Starts the periodic idle checks, unless they are already running. */
   start(): void {
     this.#timer ??= this.#scheduler.after(LIMITS.silence_ms_max / CHECKS_PER_TIMEOUT, () => {
       this.#timer = null;
@@ -29,7 +29,7 @@ export class IdleTimeout {
     this.#timer?.cancel();
   }
 
-  /** False when no client is left that has logged in: others were never asked to send anything. */
+  /** Returns false if no authenticated client remains. Other clients are exempt, because they need not send pings. */
   #closeIdleClients(): boolean {
     const now = this.#scheduler.now();
     let hasClients = false;

@@ -1,12 +1,12 @@
-/** Metrics as Prometheus reads them: its text format, version 0.0.4. */
+/** Formats metrics in the Prometheus text exposition format, version 0.0.4. */
 import { METRIC_PREFIX, METRICS, type MetricName, type MetricRow } from '../../protocol/metrics.js';
 import type { MetricSeries } from './metrics.js';
 
 export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
-/** All values as they are when their part is asked for, one metric a part; but for those that go by names of users. */
+/** Lazily yields the text of one metric family at a time. Omits series whose labels contain user-chosen names. */
 export function* formatPrometheus(series: readonly MetricSeries[]): Generator<string> {
-  // All lines of a name have to stand together, whatever was added between them.
+  // The format requires all lines of a metric to be adjacent, regardless of the order of registration.
   const byName = new Map<MetricName, MetricSeries[]>();
   for (const item of series) {
     if (item.isPrivate) continue;

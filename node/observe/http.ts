@@ -1,26 +1,23 @@
-/** Serves metrics and health checks by HTTP, for Prometheus and probes. It is read-only, and has a port of its own because they have no certificates. */
+/** Serves read-only metrics and health checks over HTTP, on a separate port because scrapers have no certificates. */
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { parseAddress } from '../../protocol/address.js';
 import { CONTENT_TYPE, formatPrometheus } from './exposition.js';
 import type { MetricSeries } from './metrics.js';
 
-/** Most connections. They come out of the same file descriptors as those of clients. */
+/** HTTP connections are limited because they use the same file descriptors as client connections. */
 const CONNECTIONS_MAX = 32;
-/** Longest time until a request has arrived, ms. */
 const REQUEST_TIMEOUT_MS = 5000;
-/** Longest time that the node formats metrics without a break, ms. */
+/** The node yields to the event loop after formatting metrics for this long. */
 const SLICE_MS = 1;
 
-/** The parts of a node that are served. */
 export interface MonitoredNode {
   readonly metrics: { readonly series: readonly MetricSeries[] };
-  /** Why it is not ready; null when it is. */
+  /** Returns the reason why the node is not ready, or null if it is ready. */
   notReadyReason(): string | null;
-  /** Reports an exception. */
   reportException(action: string, error: unknown): void;
 }
 
-/** Starts the server. `node` returns null while the node is starting or stopping. If the port is taken, the server emits `error`. */
+/** `getNode` returns null while the node is starting or stopping. If the port is in use, the server emits `error`. */
 export function serveHttp(address: string, getNode: () => MonitoredNode | null): Server {
   const limits = {
     requestTimeout: REQUEST_TIMEOUT_MS,
@@ -44,7 +41,7 @@ export function serveHttp(address: string, getNode: () => MonitoredNode | null):
 function handleRequest(url: string, node: MonitoredNode | null, response: ServerResponse): void {
   const path = url.split('?', 1)[0];
   const notReadyReason = node === null ? 'the node is starting or stopping' : node.notReadyReason();
-  // The answer itself shows that the node's only thread is not stuck.
+  // Responding at all proves that the node's event loop is not blocked.
   if (path === '/healthz') sendText(response, 200, 'ok');
   else if (path === '/readyz')
     sendText(
@@ -57,7 +54,7 @@ function handleRequest(url: string, node: MonitoredNode | null, response: Server
   else streamMetrics(node, response.setHeader('content-type', CONTENT_TYPE), formatPrometheus(node.metrics.series));
 }
 
-/** An exception fails only this request. A response that has begun is aborted, so that it is not taken for complete. */
+/** An exception fails only this request. A started response is aborted, so that it cannot be mistaken for complete. */
 function respondSafely(node: MonitoredNode | null, response: ServerResponse, respond: () => void): void {
   try {
     respond();
@@ -73,7 +70,7 @@ function sendText(response: ServerResponse, status: number, text: string): void 
   response.end(`${text}\n`);
 }
 
-/** Sends the metrics in parts, so that clients do not wait while thousands of values are formatted. */
+/** Streams the metrics in time slices, so that formatting thousands of values does not delay clients. */
 function streamMetrics(node: MonitoredNode, response: ServerResponse, parts: Iterator<string>): void {
   const sliceEnd = performance.now() + SLICE_MS;
   let text = '';

@@ -1,4 +1,4 @@
-/** What a node measures of locks. Every node keeps them and counts alike, from its start on; times are cluster time. */
+/** Lock metrics. Every node replicates all locks and counts their events since its start. Times are cluster time. */
 import { lockModeName } from '../../protocol/services/locks.js';
 import type { Groups } from '../groups/groups.js';
 import { ACQUIRE_RESULTS } from '../services/locks/counts.js';

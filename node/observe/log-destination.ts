@@ -6,10 +6,10 @@ import { LOG_TO_STDOUT } from '../../protocol/settings.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import { LOG_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
 
-/** Errors that end when space is freed. The node starts, and the log is opened later. */
+/** After these errors the node starts anyway, and opens its log once space has been freed. */
 const DISK_FULL_CODES: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT']);
 
-/** `path` is the setting `log_file`. @throws ConcordError BAD_CONFIG if the file cannot be opened */
+/** `path` is the `log_file` setting. @throws ConcordError BAD_CONFIG if the file cannot be opened */
 export function openLogDestination(path: string, dataDirectory: string, bytes_max: number): LogFile {
   if (path === LOG_TO_STDOUT || (path === '' && isSupervised())) return new LogFile(openStandardOutput());
   const rotation = { path: path || join(dataDirectory, 'node.log'), bytes_max };
@@ -22,7 +22,7 @@ export function openLogDestination(path: string, dataDirectory: string, bytes_ma
 }
 
 /**
- * Checks the setting `log_file` without creating a file. It ignores permissions, because the node can run as another user.
+ * Validates `log_file` without creating a file. Ignores permissions, because the node can run as another user.
  * @throws ConcordError BAD_CONFIG
  */
 export function validateLogDestination(path: string, dataDirectory: string): void {
@@ -48,8 +48,8 @@ function openError(path: string, code: string | undefined, reason: string): Conc
 }
 
 /**
- * True for the main process of a container or of a systemd service. Every descendant of a service inherits systemd's
- * variables, a desktop's terminal for example, so they count only if they describe this process.
+ * Returns true for the main process of a container or systemd service. All descendants of a service, such as a desktop
+ * terminal, inherit systemd's variables, so the variables count only if they refer to this process.
  */
 function isSupervised(): boolean {
   if (process.pid === 1 || process.env['SYSTEMD_EXEC_PID'] === String(process.pid)) return true;
@@ -57,12 +57,12 @@ function isSupervised(): boolean {
   return process.env['JOURNAL_STREAM'] === `${dev}:${ino}`;
 }
 
-/** Returns a non-blocking descriptor. A write that waits for a stalled reader would prevent the process's exit. */
+/** Returns a non-blocking descriptor, because a write that waits for a stalled reader would prevent process exit. */
 function openStandardOutput(): number {
   const stats = fstatSync(1);
   if (stats.isFile()) return 1;
   try {
-    // A descriptor of its own, whose mode no process that shares the pipe or terminal can change.
+    // Open a separate descriptor, so that other processes on the pipe or terminal cannot change its blocking mode.
     return openSync('/proc/self/fd/1', constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   } catch {
     // A socket cannot be reopened. Node.js makes it non-blocking when it creates `process.stdout`.

@@ -1,20 +1,20 @@
 /**
  * Writes log lines in the background. While the destination accepts nothing (a full disk, a blocked or closed pipe),
- * lines wait in a bounded buffer. No failure of the destination reaches the caller.
+ * lines wait in a bounded buffer. The caller never sees an error from the destination.
  */
 import fs from 'node:fs';
 import { promisify } from 'node:util';
 
-/** Bytes of lines that may wait for the disk; beyond it lines are dropped and counted. */
+/** If more log output than this is buffered, further lines are dropped and counted. */
 const BUFFER_BYTES_MAX = 1 << 20;
-/** Time for which a line waits, so that others are written with it. */
+/** Log lines are buffered for this long, so that they are written in batches. */
 const FLUSH_DELAY_MS = 250;
 const EXIT_RETRIES_MAX = 20;
 const EXIT_RETRY_MS = 10;
 const NEWLINE = 0x0a;
 
 const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK, O_NOCTTY } = fs.constants;
-/** Non-blocking, because the path can be a pipe or a terminal: a blocked write would prevent the process's exit. */
+/** The log is opened non-blocking, because a blocked write to a pipe or terminal would prevent process exit. */
 export const LOG_OPEN_FLAGS = O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK | O_NOCTTY;
 export const LOG_MODE = 0o600;
 
@@ -22,7 +22,7 @@ const open = promisify(fs.open);
 const fstat = promisify(fs.fstat);
 const ftruncate = promisify(fs.ftruncate);
 
-/** Where a log is reopened, and the size at which it is renamed to `<path>.old`. */
+/** The path at which a log file is reopened, and the size at which it is renamed to `<path>.old`. */
 export interface LogRotation {
   readonly path: string;
   readonly bytes_max: number;
@@ -32,18 +32,16 @@ export class LogFile {
   #fd: number | null;
   readonly #rotation: LogRotation | null;
   #buffered: Buffer[] = [];
-  /** Of all that is not written yet. */
   #unwrittenBytes = 0;
   #isWriting = false;
   #timer: NodeJS.Timeout | null = null;
   #mustReopen: boolean;
   #onReopenFailure: ((error: Error) => void) | null = null;
-  /** The file ends with the first part of a line, and the rest is waiting. */
+  /** True if the file ends with a partly written line, whose remainder is still buffered. */
   #isMidLine = false;
-  /** Lines that found no room. */
   droppedLines = 0;
 
-  /** `fd` is open for appending, and this log's alone. If it is null, the log opens the path as soon as it can. */
+  /** The log takes ownership of `fd`, which must be open for appending. If null, the log opens the path when it can. */
   constructor(fd: number | null, rotation: LogRotation | null = null) {
     this.#fd = fd;
     this.#rotation = rotation;
@@ -61,30 +59,27 @@ export class LogFile {
     this.#scheduleWrite();
   }
 
-  /**
-   * Opens the path again before the next write. Until that succeeds, lines go to the file that is open. `onFailure` is
-   * called for the first failed attempt only.
-   */
+  /** Reopens the path before the next write, using the old file until that succeeds. Reports only the first failure. */
   reopen(onFailure?: (error: Error) => void): void {
     this.#onReopenFailure = onFailure ?? null;
     this.#mustReopen = true;
     this.#scheduleWrite();
   }
 
-  /** Writes now what waits, as far as there is room: the process is about to end. */
+  /** Writes the buffered lines synchronously, as far as the destination accepts them. Called before process exit. */
   flush(): void {
     const bytes = this.#takeBuffered();
     try {
       if (this.#mustReopen && this.#rotation !== null)
         this.#fd = fs.openSync(this.#rotation.path, LOG_OPEN_FLAGS, LOG_MODE);
     } catch {
-      // The previous file gets the lines.
+      // Fall back to the file that is already open.
     }
     for (let offset = 0, retries = 0; this.#fd !== null && offset < bytes.length; )
       try {
         offset += fs.writeSync(this.#fd, bytes, offset);
       } catch (error) {
-        // The last lines explain the exit, so the reader of a full pipe gets a moment to catch up.
+        // The last lines explain the exit, so wait briefly for the reader of a full pipe to catch up.
         if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || ++retries > EXIT_RETRIES_MAX) return;
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, EXIT_RETRY_MS);
       }
@@ -103,13 +98,13 @@ export class LogFile {
       if (this.#mustReopen) await this.#open(this.#rotation.path).catch((error: Error) => onFailure?.(error));
       await this.#rotateIfFull(this.#rotation).catch(() => {});
     }
-    // A pipe takes 64 KiB at a time, so the loop continues for as long as the reader keeps up.
+    // A pipe accepts 64 KiB at a time, so keep writing for as long as the reader keeps up.
     for (let isPartial = true; isPartial; ) isPartial = await this.#append();
     this.#isWriting = false;
     if (this.#buffered.length > 0) this.#scheduleWrite();
   }
 
-  /** Resolves to true if the destination took some of the waiting bytes, but not all. */
+  /** Resolves to true if the destination accepted only a part of the buffered bytes. */
   #append(): Promise<boolean> {
     const fd = this.#fd;
     if (fd === null || this.#buffered.length === 0) return Promise.resolve(false);
@@ -119,7 +114,7 @@ export class LogFile {
         const accepted = error ? 0 : written;
         this.#unwrittenBytes -= accepted;
         if (accepted > 0) this.#isMidLine = bytes[accepted - 1] !== NEWLINE;
-        // The rest goes first: nothing may come between the two parts of a line.
+        // Requeue the remainder first, so that nothing is written into the middle of a line.
         if (accepted < bytes.length) this.#buffered.unshift(bytes.subarray(accepted));
         resolve(accepted > 0 && accepted < bytes.length);
       }),
@@ -136,7 +131,7 @@ export class LogFile {
     if (this.#fd !== null) fs.close(this.#fd, () => {});
     this.#fd = fd;
     this.#mustReopen = false;
-    // An empty file must not begin with the rest of a line.
+    // A new, empty file must not start with the remainder of a line.
     if (!this.#isMidLine) return;
     const stats = await fstat(fd);
     if (stats.isFile() && stats.size === 0) this.#dropRestOfLine();
@@ -151,21 +146,21 @@ export class LogFile {
     this.droppedLines++;
   }
 
-  /** Asks the file for its size each time, because logrotate can truncate it without a signal. */
+  /** Reads the file's size each time, because logrotate can truncate the file without sending a signal. */
   async #rotateIfFull({ path, bytes_max }: LogRotation): Promise<void> {
     const fd = this.#fd;
     if (fd === null) return;
     const stats = await fstat(fd);
     if (!stats.isFile() || stats.size === 0 || stats.size + this.#unwrittenBytes <= bytes_max) return;
     try {
-      // If the file was moved without a signal, the path is missing or names a newer file.
+      // If the file was moved without a signal, the path is missing or refers to a newer file.
       const atPath = await fs.promises.stat(path).catch(() => null);
       if (atPath?.ino === stats.ino) {
         const realPath = await fs.promises.realpath(path);
         await fs.promises.rename(realPath, `${realPath}.old`);
       }
     } catch {
-      // The directory is not writable. The bound matters more than the old lines.
+      // The directory is not writable. Truncate, because the size limit matters more than the old lines.
       await ftruncate(fd, 0);
       if (this.#isMidLine) this.#dropRestOfLine();
       return;

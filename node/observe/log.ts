@@ -1,4 +1,4 @@
-/** The node's own log: one JSON line for each event. */
+/** The node's diagnostic log, with one JSON line per event. */
 import { mkdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Logger, pino } from 'pino';
@@ -7,21 +7,20 @@ import { redactSecrets } from '../../protocol/secret-text.js';
 import { SETTINGS, type SettingValues } from '../../protocol/settings.js';
 import { openLogDestination } from './log-destination.js';
 
-/** A log that can be flushed before the process ends. */
 export interface NodeLog {
   event(event: string, fields: Readonly<Record<string, unknown>>): void;
   error(error: Error, message: string): void;
-  /** Opens the log file again, after a program such as logrotate has moved it. */
+  /** Reopens the log file after a tool such as logrotate has moved it. */
   reopen(): void;
   flush(): void;
 }
 
 export type LogSettings = Partial<Pick<SettingValues, 'log_level' | 'log_file' | 'log_file_bytes'>>;
 
-/** Events that mean a bug in Concord. They are logged at the error level. */
+/** Events that indicate a bug in Concord. */
 const ERROR_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
 
-/** Events that can need an operator's action. They are logged at the warn level. */
+/** Events that can require action by an operator. */
 const WARNING_EVENTS: ReadonlySet<string> = new Set([
   'certificate locks users out',
   'certificate not taken',
@@ -38,18 +37,18 @@ const WARNING_EVENTS: ReadonlySet<string> = new Set([
   'state not copied',
 ]);
 
-/** Creates the data directory `folder` and opens the log. @throws ConcordError BAD_CONFIG if the log cannot be opened */
+/** Creates the data directory and opens the log. @throws ConcordError BAD_CONFIG if the log cannot be opened */
 export function openNodeLog(directory: string, node: string, settings: LogSettings = {}): NodeLog {
   const { log_level = 'info', log_file = '', log_file_bytes = SETTINGS.log_file_bytes.default } = settings;
   createDirectory(dirname(resolve(directory)));
-  // Its own name becomes durable with the identity in it.
+  // The data directory's own entry is synced later, when the identity file is written.
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const file = openLogDestination(log_file, directory, log_file_bytes);
-  // A secret can be pasted by mistake wherever a name belongs.
+  // A user can accidentally paste a secret wherever a name is expected.
   const redacting = { write: (line: string) => file.write(redactSecrets(line)) };
   const options = { base: { node }, timestamp: pino.stdTimeFunctions.isoTime, level: log_level };
   const logger: Logger = pino(options, redacting);
-  // Reducing noise must not disable the audit trail.
+  // The audit log has a fixed level, so that raising `log_level` cannot disable it.
   const audit = logger.child({}, { level: 'info' });
   const droppedField = () => (file.droppedLines === 0 ? {} : { dropped: file.droppedLines });
   return {

@@ -1,6 +1,6 @@
 /**
- * The registry of metrics. Whoever is measured keeps plain numbers and histograms and knows nothing of it: a metric is a way to read
- * them, used when somebody asks. All series are there from the start, with their labels.
+ * The metrics registry. Modules keep plain numbers and histograms and do not depend on the registry: a metric is a
+ * function that reads them on demand. All series are registered at startup, with their labels.
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { Distribution, Histogram } from '../../protocol/histogram.js';
@@ -16,21 +16,20 @@ import {
 import type { RequestCounts } from '../counts/tally.js';
 import { matchesGlob } from '../services/glob.js';
 
-/** Series of a node: labels name what is bounded by configuration, and never more than a few names of clients' making. */
+/** Limits a node's series. Label values are bounded by the configuration, except for a few user-chosen names. */
 const SERIES_MAX = 16_384;
-/** Rows of one answer: what surely fits a message. The first release asks for no pages, and has to get those of 32 shards at once. */
+/** Metric rows that safely fit in one response. The first release cannot paginate, and needs the rows of 32 shards. */
 const ROWS_MAX = 4000;
 
-/** A row takes at most this many bytes, unless its labels are long. */
+/** A metric row takes at most this many bytes, unless its labels are long. */
 const ROW_BYTES = 200;
 
-/** Names of clients' making under which one metric is told: others may be there next time. */
+/** Maximum number of user-chosen names that one metric reports at a time. */
 const NAMES_MAX = 32;
 
-/** A value, and the name of what it is the value of. */
 export type NamedValue = readonly [value: number, name: string];
 
-/** Quantiles that are told of a distribution; 1 is the greatest. */
+/** The quantiles that are reported for a distribution. Quantile 1 is the maximum. */
 const QUANTILES = [0.5, 0.99, 1];
 
 type Labels = Readonly<Record<string, string>>;
@@ -39,17 +38,16 @@ type Labels = Readonly<Record<string, string>>;
 export interface MetricSeries {
   readonly name: MetricName;
   readonly labels: Labels;
-  /** The rows as they are now. */
   readonly rows: () => MetricRow[];
-  /** The rows of a histogram with buckets in place of quantiles, which take longer to tell. */
+  /** Returns a histogram's rows with buckets instead of quantiles, which are slower to compute. */
   readonly buckets?: () => MetricRow[];
-  /** Its labels are names that users chose: not for everybody. */
+  /** True if the labels contain user-chosen names, which must not be exposed without authentication. */
   readonly isPrivate?: boolean;
-  /** Has a row for each of many queues, so an answer without pages omits it if there is no room. */
+  /** True if the series has a row per queue. An unpaginated response omits such series if they do not fit. */
   readonly isPerQueue?: boolean;
 }
 
-/** Adds metrics that have a row for each of several things. */
+/** Registers metrics that have one row for each value of the label `L`. */
 interface LabelledMetrics<L extends string> {
   add(name: MetricLabelledBy<L> & MetricNameOfKind<'counter' | 'gauge'>, read: (id: string) => number): void;
   addWithLimit(
@@ -67,17 +65,17 @@ type MetricLabelledBy<L extends string> = {
 export class MetricsRegistry {
   readonly #series: MetricSeries[] = [];
 
-  /** In the order in which they were added. */
+  /** All series, in the order of registration. */
   get series(): readonly MetricSeries[] {
     return this.#series;
   }
 
-  /** A counter or a gauge, read when it is asked for. */
+  /** Registers a counter or gauge whose value is read on demand. */
   add<N extends MetricNameOfKind<'counter' | 'gauge'>>(name: N, labels: MetricLabels<N>, read: () => number): void {
     this.#register({ name, labels, rows: () => [row(name, '', labels, read())] });
   }
 
-  /** A gauge beside its limit. */
+  /** Registers a gauge together with a `_limit` row for its limit. */
   addWithLimit<N extends MetricNameOfKind<'limited'>>(
     name: N,
     labels: MetricLabels<N>,
@@ -106,14 +104,14 @@ export class MetricsRegistry {
     this.#register({ name, labels, rows: () => quantileRows(name, labels, distribution) });
   }
 
-  /** A counter for each operation and outcome; those that have counted nothing are not told. */
+  /** Registers a counter for each operation and outcome. Counters that are still zero are omitted. */
   addTally(name: 'commands_total' | 'reads_total', tally: RequestCounts): void {
     const rows = () =>
       tally.rows().map(({ operation, outcome, count }) => row(name, '', { operation, outcome }, count));
     this.#register({ name, labels: {}, rows });
   }
 
-  /** A gauge for each of a few names that are not known before they are told: at most `NAMES_MAX` of them. */
+  /** Registers a gauge that is labelled with user-chosen names, of which at most `NAMES_MAX` are reported. */
   addNamed<N extends MetricNameOfKind<'gauge'>>(
     name: N,
     label: keyof MetricLabels<N> & string,
@@ -126,7 +124,7 @@ export class MetricsRegistry {
     this.#register({ name, labels: {}, rows, isPrivate: true });
   }
 
-  /** A gauge whose rows come and go. `read` must return few enough for one answer. */
+  /** Registers a gauge whose set of rows can change. `read` must return few enough rows for one response. */
   addDynamic<N extends MetricNameOfKind<'gauge'>>(
     name: N,
     read: () => readonly (readonly [labels: MetricLabels<N>, value: number])[],
@@ -140,7 +138,7 @@ export class MetricsRegistry {
     });
   }
 
-  /** What is measured of each of several things: a row for each that is there when somebody asks, with its name as `label`. */
+  /** Returns a registrar for metrics with one row per ID that `listIds` currently returns, labelled as `label`. */
   perLabel<L extends string>(label: L, listIds: () => readonly string[]): LabelledMetrics<L> {
     const rowsFor = (name: MetricName, suffix: string, read: (id: string) => number) =>
       listIds().map((id) => row(name, suffix, { [label]: id }, read(id)));
@@ -156,8 +154,8 @@ export class MetricsRegistry {
   }
 
   /**
-   * The rows whose names the pattern means, in the order of the catalogue; those of buckets only when it names them.
-   * @throws ConcordError INVALID when they are too many for one answer
+   * Returns the rows that match `pattern`, in schema order, with histogram buckets only if it contains "bucket".
+   * @throws ConcordError INVALID if the rows do not fit in one response
    */
   rows(pattern = ''): MetricRow[] {
     const matches = createNameMatcher(pattern);
@@ -167,14 +165,14 @@ export class MetricsRegistry {
     }));
     const matching = parts.flatMap(({ rows }) => rows);
     if (weightOf(matching) <= ROWS_MAX) return matching;
-    // The number of queues must not break a client that cannot ask for pages.
+    // A large number of queues must not break a client that cannot paginate.
     const withoutQueues = parts.flatMap(({ series, rows }) => (series.isPerQueue ? [] : rows));
     if (withoutQueues.length > 0 && withoutQueues.length <= ROWS_MAX) return withoutQueues;
     const message = `${matching.length} metric values do not fit in one response (maximum: ${ROWS_MAX}): select fewer with a pattern`;
     throw new ConcordError('INVALID', message);
   }
 
-  /** As many of these rows as one answer holds, from the series at `from` on, which is 0 or the `next` of the page before. */
+  /** Returns one page of the rows that match `pattern`. `from` is 0, or the previous page's `next`. */
   page(pattern: string, from: number): MetricPage {
     const matches = createNameMatcher(pattern);
     const series = sortBySchema(this.#series);
@@ -182,7 +180,7 @@ export class MetricsRegistry {
     let weight = 0;
     for (let index = from; index < series.length; index++) {
       const seriesRows = matchingRows(series[index] as MetricSeries, matches, pattern.includes('bucket'));
-      // One series always fits: its rows are bounded by the catalogue.
+      // A single series always fits in a page, because the metrics schema bounds its rows.
       weight += weightOf(seriesRows);
       if (rows.length > 0 && weight > ROWS_MAX) return { rows, next: index };
       rows.push(...seriesRows);
@@ -198,7 +196,7 @@ export class MetricsRegistry {
 
 const SCHEMA_ORDER = new Map(Object.keys(METRICS).map((name, i) => [name, i]));
 
-/** The number of rows, where one with a long queue name counts as several. */
+/** Counts rows for the response limit. A row with a long queue name counts as several. */
 function weightOf(rows: readonly MetricRow[]): number {
   return rows.reduce((sum, [, { queue = '' }]) => sum + 1 + Math.round(Buffer.byteLength(queue) / ROW_BYTES), 0);
 }
@@ -229,13 +227,12 @@ function row(name: MetricName, suffix: string, labels: Labels, value: number): M
   return [`${METRIC_PREFIX}${name}${suffix}`, labels, value];
 }
 
-/** Tells whether a name is meant. */
 type NameMatcher = (name: string) => boolean;
 
 /**
- * With `*` (any text) or `?` (any character) a pattern has to fit a whole name, with its prefix or without; another one is looked for
- * anywhere in it. The empty pattern means every name. Patterns come from clients: the work is bounded by the lengths
- * of pattern and name.
+ * A pattern with `*` or `?` is a glob that must match a whole metric name, with or without its prefix. Any other
+ * pattern matches as a substring, so the empty pattern matches every name. Patterns come from clients, so the work is
+ * bounded by the lengths of the pattern and the name.
  */
 export function createNameMatcher(pattern: string): NameMatcher {
   if (!/[*?]/.test(pattern)) return (name) => name.includes(pattern);

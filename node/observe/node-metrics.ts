@@ -1,4 +1,4 @@
-/** Everything that a node measures: which number of which of its parts each metric is. */
+/** Registers all metrics of a node, mapping each to the subsystem value that it reports. */
 
 import { type CacheHistory, STATE_CHANGES } from '../../protocol/client/cache/history.js';
 import type { Histogram } from '../../protocol/histogram.js';
@@ -28,7 +28,6 @@ import { addPerQueueMetrics, addQueueMetrics } from './queue-metrics.js';
 import { addQuorumMetrics } from './quorum-metrics.js';
 import type { StatusSources } from './state.js';
 
-/** The subsystems that have metrics. */
 export interface MetricSources extends StatusSources {
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
@@ -37,7 +36,6 @@ export interface MetricSources extends StatusSources {
   readonly files: NodeFiles;
 }
 
-/** The metrics of a node. */
 export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   const metrics = new MetricsRegistry();
   metrics.add('up', {}, () => 1);
@@ -70,7 +68,6 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   return metrics;
 }
 
-/** What a process tells of itself. */
 export function addProcessMetrics(metrics: MetricsRegistry, process: ProcessProbe, dataDirectory = '.'): void {
   metrics.add('start_time_seconds', {}, () => process.startTime);
   metrics.add('cpu_seconds_total', { mode: 'user' }, () => process.cpu().user);
@@ -90,7 +87,7 @@ export function addProcessMetrics(metrics: MetricsRegistry, process: ProcessProb
 function addRequestMetrics(metrics: MetricsRegistry, { groups, commands, reads, network }: MetricSources): void {
   metrics.addTally('commands_total', groups.commandCounts);
   metrics.addTally('reads_total', groups.readCounts);
-  // Summed up once for each look, which begins with the names.
+  // Recomputed once per scrape, because the label values are always listed before the metric values are read.
   let causes = new Map<string, number>();
   const listCauses = () => {
     causes = waitTimeByCause(groups);
@@ -104,7 +101,7 @@ function addRequestMetrics(metrics: MetricsRegistry, { groups, commands, reads, 
   metrics.addWithLimit('commands_parked_bytes', {}, PARKED_BYTES_MAX, () => commands.parkedBytes);
 }
 
-/** What the slowest commands waited for, ms by cause. */
+/** Returns the total time in ms that the slowest commands spent waiting, by cause. */
 function waitTimeByCause(groups: Groups): Map<string, number> {
   const causes = new Map<string, number>();
   for (const wait of groups.slowCommands().flatMap(({ waits }) => waits))
@@ -123,7 +120,7 @@ function addReplicaMetrics(
   const labels = { group: raft.id };
   metrics.addHistogram('command_seconds', labels, counts.commandLatency);
   metrics.addHistogram('read_seconds', labels, counts.readLatency);
-  // Each client may have this many commands under way, and all of them may be in one group.
+  // In the worst case, every client has its maximum of commands in flight, all in one Raft group.
   const requests_max = connections_max * LIMITS.requests_max;
   metrics.addWithLimit('commands_waiting', labels, requests_max, () => replica.commandsWaiting);
   metrics.addWithLimit('reads_waiting', labels, PENDING_READS_MAX, () => replica.readsWaiting);
@@ -154,7 +151,7 @@ function addReplicaMetrics(
 
 function failureTolerance({ raft }: Replica, { groups, network, options, now }: MetricSources): number {
   const { voters } = raft.view().configuration;
-  // A node that stands still, or is cut off, keeps its connections. Its leader notices that it does not answer.
+  // A paused or partitioned node keeps its connections open, so only the leader notices that it is unresponsive.
   const isReachable = (id: string) =>
     raft.isLeader ? now() - (raft.contactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
   const reachable = voters.filter((id) => id === groups.multiRaft.self || isReachable(id)).length;
@@ -186,7 +183,7 @@ function addCacheLineMetrics(metrics: MetricsRegistry, groups: Groups): void {
   metrics.add('cache_losses_total', {}, () => groups.counts.lines.losses);
 }
 
-/** The number of requests that wait for each cache to relinquish a cache line, in the shards that this node leads. */
+/** Counts the requests that wait for each cache to relinquish a cache line, in the shards that this node leads. */
 function waitersByCache(groups: Groups): (readonly [requests: number, cache: string])[] {
   const requests = new Map<string, number>();
   for (const { raft, machine, suspended } of groups.shards()) {

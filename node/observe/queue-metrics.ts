@@ -1,4 +1,4 @@
-/** What a node measures of queues: their messages where it leads, and what has happened to them where it has a part. */
+/** Queue metrics. Message gauges cover the shards that this node leads, and counters all shards that it replicates. */
 import { MESSAGE_STATES } from '../../protocol/services/queues.js';
 import { SETTINGS } from '../../protocol/settings.js';
 import type { Groups } from '../groups/groups.js';
@@ -37,7 +37,7 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
   metrics.add('queue_stale_receipts_total', {}, () => counts.staleReceipts);
 }
 
-/** Metrics by queue name. Only the leader of a shard reports its queues, so a sum over nodes counts each queue once. */
+/** Only a shard's leader reports per-queue metrics, so that a sum over all nodes counts each queue once. */
 export function addPerQueueMetrics(
   metrics: MetricsRegistry,
   groups: Groups,
@@ -78,7 +78,7 @@ export function addPerQueueMetrics(
   metrics.add('queues_omitted', {}, () => select().omitted);
 }
 
-/** The messages of shards that this node leads, with their cluster time. */
+/** Yields the message store and cluster time of each shard that this node leads. */
 function* ledShards(groups: Groups): IterableIterator<readonly [MessageStore, number]> {
   for (const { raft, suspended, time } of groups.shards()) {
     const [messages] = groups.messageStoresOf(raft.id);

@@ -1,18 +1,18 @@
 /**
- * Chooses the queues that have metrics by name. A chosen queue keeps its place, so that its series have no gaps, until
- * its shard has another leader or it has been empty for a while. Free places go to the queues with the most messages.
+ * Selects the queues that get per-queue metrics. To avoid gaps in its series, a queue stays selected until its shard
+ * has another leader or it has been empty for a while. Free slots go to the queues with the most messages.
  */
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { compareStrings } from '../services/keys.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { MessageStore } from '../services/messages/messages.js';
 
-/** How long an empty queue is still reported, with zeros, ms. */
+/** How long the metrics of an empty queue are still reported, as zeros. */
 export const EMPTY_RETENTION_MS = 15 * 60_000;
 
 export interface SelectedQueue {
   readonly name: string;
-  /** The messages of the queue's shard. */
+  /** The message store of the queue's shard. */
   readonly shard: MessageStore;
 }
 
@@ -29,8 +29,8 @@ export class QueueSelection {
   }
 
   /**
-   * Updates the choice among the queues of `shards`. `omitted` counts the other non-empty queues. The time depends on
-   * the limit and, only if a place is free, on the number of queues; never on the number of messages.
+   * Updates the selection from `shards`. `omitted` counts the non-empty queues that are not selected. The cost depends
+   * on the limit and, only if a slot is free, on the number of queues, but never on the number of messages.
    */
   update(shards: ReadonlySet<MessageStore>, now: number): { queues: SelectedQueue[]; omitted: number } {
     let omitted = 0;
@@ -58,7 +58,7 @@ export class QueueSelection {
       for (const queue of shard.nonEmptyQueues()) {
         if (cutoff !== undefined && compareCandidates(queue, cutoff) > 0) continue;
         const { name, size } = queue;
-        // A secret that was pasted as a name by mistake must not reach a monitoring system.
+        // A secret that was accidentally pasted as a queue name must not reach a monitoring system.
         if (this.#selected.has(name) || redactSecrets(name) !== name) continue;
         if (best.push({ name, size, shard }) < 2 * count) continue;
         best = best.sort(compareCandidates).slice(0, count);

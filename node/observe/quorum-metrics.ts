@@ -1,10 +1,9 @@
-/** Metrics by which alerts distinguish a lost quorum from a leader that Prometheus cannot scrape. */
+/** Metrics that let alerts distinguish a lost quorum from a leader that Prometheus cannot scrape. */
 import { majorityOf } from '../../protocol/replication.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';
 import type { MetricsRegistry } from './metrics.js';
 
-/** `isUp` returns true if this node has a link to the member. */
 export function addQuorumMetrics(metrics: MetricsRegistry, groups: Groups, isConnected: (id: string) => boolean): void {
   metrics.addDynamic('has_leader', () =>
     [...groups.replicas()].flatMap((replica) => {
@@ -19,7 +18,7 @@ export function addQuorumMetrics(metrics: MetricsRegistry, groups: Groups, isCon
   );
 }
 
-/** Returns null if this node cannot know. */
+/** Returns whether the Raft group has a leader, or null if this node cannot know. */
 function hasLeader({ raft }: Replica, groups: Groups, isConnected: (id: string) => boolean): boolean | null {
   const { self } = groups.multiRaft;
   const { voters } = raft.view().configuration;

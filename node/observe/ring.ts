@@ -1,24 +1,23 @@
-/** What a node says of the ring: how the shards lie on the members, and why a name lives where it does. As far as it knows the map. */
+/** Handles the `ring` request, which explains shard placement according to this node's copy of the cluster map. */
 import { ConcordError } from '../../protocol/errors.js';
 import { shardGroupNames } from '../../protocol/shards.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import { describePlacement, explainPlacement } from '../shards/explain.js';
 
-/** What it answers to `ring`. */
 export type RingReport =
-  /** share: of all replicas of shards, 0 to 1. */
+  /** `share` is the node's fraction of all shard replicas, from 0 to 1. */
   | { readonly nodes: readonly { readonly id: string; readonly share: number; readonly replicas: number }[] }
   | {
       readonly name: string;
       readonly group: string;
       readonly replicas: readonly string[];
-      /** The member that should lead it, or null. */
+      /** The shard's preferred leader, or null if it has none. */
       readonly leader: string | null;
       readonly epoch: number;
       readonly why: string;
     };
 
-/** About the queue or key of that name, or about all members when it is ''. @throws ConcordError NOT_FOUNDED */
+/** Explains where a queue or key is placed, or all nodes' shares if `name` is ''. @throws ConcordError NOT_FOUNDED */
 export function buildRingReport(map: ClusterMap, name: string): RingReport {
   const { info } = map;
   if (info === undefined) throw new ConcordError('NOT_FOUNDED');

@@ -1,4 +1,4 @@
-/** What a node says of itself: the state that panes and `status` show, and the rows of `sessions`. */
+/** Builds the node state that the TUI and `status` display, and the rows of the `sessions` command. */
 
 import type {
   GroupState,
@@ -26,14 +26,13 @@ import type { SessionService } from '../services/sessions.js';
 import type { WriteAheadLog } from '../storage/log.js';
 import type { Environment } from '../world/world.js';
 
-/** Queues that a node tells of, and workers of each that it names. */
+/** The node's status lists at most this many queues, and names at most `LISTED_WORKERS_MAX` workers for each. */
 const LISTED_QUEUES_MAX = 8;
 const LISTED_WORKERS_MAX = 3;
 
-/** The node's state reports its certificate if that expires within this time, ms. */
+/** The node's status reports its certificate if the certificate expires within this time. */
 const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
 
-/** The subsystems from which the state of a node is read. */
 export interface StatusSources {
   readonly env: Environment;
   readonly options: NodeOptions;
@@ -44,33 +43,31 @@ export interface StatusSources {
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
-  /** Monotonic ms. */
   readonly startedAt: number;
   now(): number;
 }
 
-/** A row of `sessions`. */
+/** One session in the output of the `sessions` command. */
 export interface SessionRow {
   readonly id: number;
   readonly client: string;
-  /** null if the session was opened without a login. */
+  /** Null if the session was opened without a login. */
   readonly user: string | null;
-  /** `host:port` of the client; null after a leader change, until the session's next keepalive. */
+  /** The client's `host:port`. Null after a leader change, until the session's next keepalive. */
   readonly address: string | null;
-  /** The node that counts its TTL. */
+  /** The node that tracks the session's TTL. */
   readonly node: string;
   readonly ttl: number;
-  /** Since it was opened, cluster ms. */
+  /** Cluster time since the session was opened, in ms. */
   readonly age: number;
-  /** Locks that it holds; of one that several of its owners share, each hold. */
+  /** The number of lock holds of the session. A lock that several of its owners share counts once per owner. */
   readonly locks: number;
-  /** Commands of it that wait, or whose outcome it has not confirmed; not its listening for news of its locks. */
+  /** The session's commands that are waiting or have an unconfirmed outcome, excluding its poll for lock events. */
   readonly inflight: number;
-  /** Since its last sign of life, cluster ms; null while nobody counts. */
+  /** Cluster time since the session's last keepalive, in ms. Null while this node does not track the TTL. */
   readonly silence: number | null;
 }
 
-/** The state of a node as it is now. */
 export function buildNodeState(sources: StatusSources): NodeState {
   const { env, options, groups, network, log, stateStorage, cache } = sources;
   const members = sources.redirects.members();
@@ -160,12 +157,11 @@ function slowestCommands(groups: Groups): SlowState[] {
   }));
 }
 
-/** To the tenth of a millisecond. */
 function roundToTenth(ms: number): number {
   return Math.round(ms * 10) / 10;
 }
 
-/** Of the shards that it leads: those that had something to do last, the fullest first. */
+/** Returns the most recently active queues of the shards that this node leads, largest first. */
 function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: SessionService): QueueState[] {
   const views = ledMachines.flatMap((machine) => machine.service(QueueService)?.recentQueues() ?? []);
   const messageCount = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
@@ -193,7 +189,7 @@ function recentLocks(groups: Groups): LockState[] {
   }));
 }
 
-/** The sessions with ids greater than `after`, by id: as many as one answer holds. */
+/** Returns one page of the sessions whose ID is greater than `after`, in ID order. */
 export function listSessions(groups: Groups, node: string, after = 0, addresses?: SessionAddresses): SessionRow[] {
   const rows: SessionRow[] = [];
   const now = groups.coordination.time;
@@ -210,17 +206,16 @@ export function listSessions(groups: Groups, node: string, after = 0, addresses?
   return rows;
 }
 
-/** How far a replica is. */
 export interface ReplicaProgress {
   readonly group: string;
   readonly applied: number;
-  /** The highest commit index that it has heard of since its start; 0 before. */
+  /** The highest commit index that the replica has received since the node started, or 0 if none. */
   readonly leaderCommit: number;
-  /** It is being filled, from its own checkpoint or with a snapshot. */
+  /** True while the replica is loading its own checkpoint or installing a snapshot. */
   readonly isInstalling: boolean;
 }
 
-/** What a node still lacks, in words; null when it is nothing. */
+/** Describes what the node must still catch up on, or returns null if it has caught up. */
 export function describeLag(isRepairing: boolean, replicas: readonly ReplicaProgress[]): string | null {
   if (isRepairing) return 'the node is rebuilding corrupt data from its peers';
   const lagging = replicas.filter(
@@ -231,14 +226,13 @@ export function describeLag(isRepairing: boolean, replicas: readonly ReplicaProg
   return `the node is catching up in Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
 }
 
-/** Returns what the node must still catch up on, or null. */
 export function catchUpStatus({ options, groups, stateStorage }: StatusSources): string | null {
-  // A replica that was removed while it was down never learns of it if that part of the log is compacted.
+  // A replica that was removed while its node was down never learns of that if the log has been compacted since.
   const hasLeft = ({ raft }: Replica) => {
     const placement = groups.clusterMap.placement(raft.id);
     return placement?.settled === true && !placement.replicas.includes(options.id);
   };
-  // Stopped replicas are ignored: an unready node would receive no clients, although its other Raft groups work.
+  // Ignore stopped replicas, because a node that is not ready gets no clients, even if its other Raft groups work.
   const replicas = [...groups.replicas()].filter(
     (replica) => groups.isMemberOf(replica) && !hasLeft(replica) && replica.stopped === null,
   );

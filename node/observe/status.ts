@@ -1,11 +1,10 @@
-/** The state of this node as others may watch it: whole on request, as deltas to whoever subscribed. Pushed, never polled. */
+/** Pushes this node's state to subscribers: the full state first, and then deltas. */
 import type { Message } from '../../protocol/messages.js';
 import type { GroupState, NodeState, NodeStateDelta } from '../../protocol/node-state.js';
 
-/** The shortest interval between two pushes to one subscriber, ms. */
 export const PUSH_INTERVAL_MS_MIN = 100;
 
-/** Where pushes go: a connection. */
+/** The connection of a status subscriber. */
 export interface StatusSink {
   send(message: Message): unknown;
 }
@@ -14,32 +13,32 @@ interface Subscriber {
   readonly interval_ms: number;
   sequence: number;
   sentAt: number;
-  /** Something may have changed since it was looked at. */
+  /** True if the node's state may have changed since it was last compared for this subscriber. */
   isStale: boolean;
-  /** What it was sent last, by top-level key and by group, as text to compare with. */
+  /** The JSON that was last sent for each top-level key and each Raft group, for detecting changes. */
   readonly sent: Map<string, string>;
 }
 
-/** Keys that move with the clock alone: they ride along in a group that has news, but are no news by themselves. */
+/** Keys whose values change with time alone. They are sent with a changed Raft group, but never trigger a push. */
 const TIME_KEYS = new Set(['started_ms', 'since_ms']);
 
-/** Differs from the text of every value. */
+/** A placeholder that differs from the JSON of every value. */
 const NOT_SENT = '?';
 
 export class StatusFeed {
   readonly #getState: () => NodeState;
   readonly #onError: (error: unknown) => void;
   readonly #subscribers = new Map<StatusSink, Subscriber>();
-  /** Something that the state shows may have changed, and no subscriber was told to look. */
+  /** True if the node's state may have changed and the subscribers have not been marked as stale yet. */
   #hasChanged = false;
 
-  /** `failed` is called with an exception that has prevented a push. */
+  /** `onError` receives any exception that prevents a push. */
   constructor(getState: () => NodeState, onError: (error: unknown) => void = rethrow) {
     this.#getState = getState;
     this.#onError = onError;
   }
 
-  /** Begins, changes or (0) ends a subscription; the first push holds everything. */
+  /** Starts or changes a subscription, or ends it if `interval_ms` is 0. The first push contains the full state. */
   subscribe(sink: StatusSink, interval_ms: number): void {
     if (interval_ms === 0) this.#subscribers.delete(sink);
     else
@@ -56,7 +55,7 @@ export class StatusFeed {
     this.#subscribers.delete(sink);
   }
 
-  /** Ends a subscription that is no longer permitted. The last push has only the reason. */
+  /** Ends a subscription that is no longer permitted. The final push contains only the reason. */
   revoke(sink: StatusSink, reason: string): void {
     const subscriber = this.#subscribers.get(sink);
     if (subscriber === undefined) return;
@@ -64,12 +63,10 @@ export class StatusFeed {
     sink.send({ kind: 'status', sequence: subscriber.sequence + 1, whole: false, state: { revoked: reason } });
   }
 
-  /** Something that the state shows may have changed. */
   markChanged(): void {
     this.#hasChanged = true;
   }
 
-  /** Sends what is due. Called at the end of each turn. */
   onIterationEnd(now: number): void {
     if (this.#hasChanged) for (const subscriber of this.#subscribers.values()) subscriber.isStale = true;
     this.#hasChanged = false;
@@ -85,7 +82,7 @@ export class StatusFeed {
         sink.send({ kind: 'status', sequence, whole: sequence === 1, state: delta });
         subscriber.sequence = sequence;
       } catch (error) {
-        // The next push must repeat what this one did not deliver. The keys stay, so that removed groups are noticed.
+        // The next push must repeat what this one failed to deliver. Keep the keys, to detect removed Raft groups.
         for (const key of subscriber.sent.keys()) subscriber.sent.set(key, NOT_SENT);
         this.#onError(error);
       }
@@ -93,7 +90,6 @@ export class StatusFeed {
     }
   }
 
-  /** Monotonic time at which a push is due. */
   deadline(): number {
     let deadline = Number.POSITIVE_INFINITY;
     for (const subscriber of this.#subscribers.values())
@@ -110,13 +106,12 @@ function nextPushAt({ sentAt, interval_ms }: Subscriber): number {
   return sentAt + interval_ms;
 }
 
-/** Before the name of a group, among the keys. */
 const GROUP_KEY_PREFIX = 'groups.';
 
-/** A top-level key of the state, or one of its groups, with the text that tells whether it is news: made once for all subscribers. */
+/** A top-level value or Raft group of the node's state, with JSON for comparison that all subscribers share. */
 interface StateField {
   readonly key: string;
-  /** The name of the group; '' for a key of the state itself. */
+  /** The Raft group's ID, or '' for a top-level key of the node's state. */
   readonly group: string;
   readonly value: unknown;
   readonly json: string;

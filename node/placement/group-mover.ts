@@ -1,6 +1,6 @@
 /**
- * Each leader of a shard changes its members to those that the map of the cluster wants, and reports when that is done. A node that leads more shards than its
- * share transfers some, one after the other, to the nodes that should lead them.
+ * Moves shards. Each shard's leader changes the shard's replicas to those on the cluster map, and reports when that is
+ * done. A node that leads more than its share of shards transfers them, one at a time, to their preferred leaders.
  */
 import { shardsPerLeaderMax } from '../../protocol/shards.js';
 import type { GroupId, NodeId } from '../raft/types.js';
@@ -8,35 +8,33 @@ import type { Replica } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
 
-/** Delay before the leader of `c` is told again, ms: the message or its entry may have been lost. */
+/** Delay before a completed shard move is reported again, because the message or its log entry can be lost. */
 const REPORT_RETRY_MS = 1000;
-/** How often a moving shard is looked at, ms: no event tells that its last change of configuration is committed. */
+/** A moving shard is polled at this interval, because no event signals that its final configuration is committed. */
 const MOVE_POLL_MS = 100;
-/** Least time between two transfers of leadership, ms: each makes the commands of its shard wait for a moment. */
+/** Minimum time between leadership transfers, because each transfer briefly blocks the shard's commands. */
 const TRANSFER_INTERVAL_MS = 250;
-/** Least time for which a leader keeps its group, ms: after an election there is enough to do. */
+/** A new leader keeps its shard for at least this long, because it is busy right after an election. */
 const LEADER_TENURE_MS_MIN = 2000;
 
-/** What a group mover needs from its node. */
 export interface ShardMoverHost {
   readonly self: NodeId;
   now(): number;
   map(): ClusterMap;
-  /** The replicas of all shards. */
   shards(): Iterable<Replica>;
-  /** How long this node has had its role in a group, ms. */
+  /** Returns how long this node has had its current role in a Raft group, in ms. */
   timeInRole(group: GroupId): number;
-  /** True when the member can lead: it is connected, hears the leader of `c`, has room on its disk, has caught up, and is not about to stop. */
+  /** Returns true if the member is connected, caught up, not stopping, has disk space and reaches the leader of `c`. */
   canLead(id: NodeId): boolean;
-  /** Calls `done` with true once the map is as new as any that a node has read by now; with false when that could not be confirmed. */
+  /** Calls `done` with true once the local cluster map is confirmed to be current, or with false if that fails. */
   refreshMap(done: (isFresh: boolean) => void): void;
-  /** Tells the leader of `c` that shards have the replicas that were wanted at these epochs. */
+  /** Reports to the coordination group's leader that these shards have reached their placement for these epochs. */
   reportSettled(shards: readonly (readonly [group: GroupId, epoch: number])[]): void;
 }
 
 export class ShardMover {
   readonly #host: ShardMoverHost;
-  /** By shard, the term in which this node leads it and has read the map since its election. */
+  /** For each shard, the term in which this node, as its leader, has refreshed the cluster map. */
   readonly #refreshedInTerm = new Map<GroupId, number>();
   #isRefreshing = false;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
@@ -46,12 +44,11 @@ export class ShardMover {
     this.#host = host;
   }
 
-  /** The map has changed, or the leader or the configuration of a group. */
+  /** Called when the cluster map, or a Raft group's leader or configuration, has changed. */
   requestCheck(): void {
     this.#nextCheckAt = Number.NEGATIVE_INFINITY;
   }
 
-  /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
@@ -88,8 +85,8 @@ export class ShardMover {
   }
 
   /**
-   * Reads the map anew. The last leader may have acted on a newer map than this node has: moving a shard back to where an older map wanted it could leave it
-   * with members that have left since.
+   * Refreshes the cluster map, because a shard's previous leader may have acted on a newer map. Moving the shard back
+   * to an older placement could leave it on members that have since left the cluster.
    */
   #refreshMapFor(shards: readonly (readonly [group: GroupId, term: number])[]): void {
     if (this.#isRefreshing) return;
@@ -107,7 +104,7 @@ export class ShardMover {
     const { shards = 0 } = map.info ?? {};
     const members = [...map.members()];
     const eligibleCount = members.filter(({ id }) => this.#host.canLead(id)).length;
-    // No event tells that a member can lead again.
+    // Poll, because no event signals that a member can lead again.
     if (eligibleCount < members.length) this.#nextCheckAt = Math.min(this.#nextCheckAt, now + REPORT_RETRY_MS);
     if (led.length <= shardsPerLeaderMax(shards, eligibleCount)) return;
     const transferable = led.filter(
@@ -125,7 +122,7 @@ export class ShardMover {
   }
 }
 
-/** True when exactly the wanted replicas are members and voters, and that is committed; and when the log has no later configuration from an earlier plan. */
+/** Returns true if the committed and the latest configuration both have exactly the target replicas, as voters. */
 function hasReachedPlacement({ raft }: Replica, { replicas }: Placement): boolean {
   return [raft.commit, raft.log.last].every((index) => {
     const { voters, outgoing, learners } = raft.configurationAt(index);

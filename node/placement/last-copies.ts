@@ -1,25 +1,24 @@
 /**
- * Keeps a leaving member in the cluster while it has one of the last copies of a file, until enough other members have one. The leader of `c` asks again and
- * again while a member leaves. Each check goes on behind the last version that does not need the member.
+ * Keeps a leaving member in the cluster while it has one of the last copies of a file, until enough other members have
+ * a copy. The coordination group's leader polls this check, which resumes after the last safe file version.
  */
 import type { FileService } from '../services/files/files.js';
 
-/** Versions that are checked at a time, and the pause before the next ones, ms. */
 const VERSIONS_PER_CHECK_MAX = 1000;
 const NEXT_CHECK_DELAY_MS = 20;
-/** Delay before the next question while other members are getting the files, ms. */
+/** Poll interval while other members are still replicating a leaving member's files. */
 const REPLICATION_POLL_MS = 1000;
 
 export class LastCopyGuard {
   readonly #files: () => FileService;
-  /** For each leaving member, the version up to which all files are safe without it, as long as the same other members stay. */
+  /** For each leaving member, the last file version that is safe without it, valid while the same members remain. */
   readonly #progress = new Map<string, { readonly staying: string; readonly upTo: number }>();
 
   constructor(files: () => FileService) {
     this.#files = files;
   }
 
-  /** How long the member has to stay at least, ms; 0: it can leave. */
+  /** Returns the minimum time in ms that the leaving member must still stay, or 0 if it can leave. */
   requiredStay(leaving: string, staying: readonly string[]): number {
     const files = this.#files();
     const quorum = files.quorumOf(staying);

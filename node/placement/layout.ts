@@ -1,4 +1,4 @@
-/** Applies the map of the cluster on this node: links to the members, moves of the shards that it leads, and changes of the map itself while it leads `c`. */
+/** Applies the cluster map on this node: updates peer links, moves shards and, on the leader of `c`, edits the map. */
 
 import { encode } from '../../protocol/codec.js';
 import { CLUSTER_SERVICE } from '../../protocol/services/cluster.js';
@@ -15,12 +15,10 @@ import { LastCopyGuard } from './last-copies.js';
 import { PlacementController } from './map-keeper.js';
 import { ZoneReporter } from './zone-reporter.js';
 
-/** Longest wait for confirmation that the map is up to date, ms. */
 const MAP_REFRESH_TIMEOUT_MS = 1000;
 
 const SET_ZONE = CLUSTER_SERVICE.operations['member.zone'].number;
 
-/** What the layout needs from the other parts of its node. */
 export interface PlacementManagerHost {
   readonly groups: Groups;
   readonly network: Network;
@@ -37,7 +35,7 @@ export class PlacementManager {
   readonly #controller: PlacementController;
   readonly #mover: ShardMover;
   readonly #zoneReporter: ZoneReporter;
-  /** The last change of the map that was looked at (ClusterMap.changed). */
+  /** The log index of the last cluster map change that this node has processed. */
   #lastMapIndex = 0;
 
   constructor(options: NodeOptions, host: PlacementManagerHost) {
@@ -82,23 +80,22 @@ export class PlacementManager {
     });
   }
 
-  /** A link has come up or gone down. */
   requestCheck(): void {
     this.#controller.requestCheck();
     this.#mover.requestCheck();
   }
 
-  /** Takes from the cores' output what concerns the map. */
+  /** Schedules a placement check if the Raft output reports a state change in any group. */
   onRaftOutput({ changes }: GroupsOutput): void {
     if (changes.length > 0) this.requestCheck();
   }
 
-  /** Another node reports that shards which it leads have the wanted replicas. */
+  /** Handles another node's report that shards which it leads have reached their target replicas. */
   onShardsSettled(shards: readonly (readonly [group: GroupId, epoch: number])[]): void {
     this.#controller.onShardsSettled(shards);
   }
 
-  /** Called at the end of each turn, before proposals are sent. True when the members have changed. */
+  /** Must be called before proposals are sent. Returns true if the cluster's members have changed. */
   onIterationEnd(now: number): boolean {
     const membersChanged = this.#applyMapChanges();
     this.#mover.onIterationEnd(now);

@@ -1,7 +1,7 @@
 /**
- * The leader of `c` keeps the map of the cluster. It founds the map, makes every member follow `c` and some of them vote in it, and plans where the shards
- * should be (shards/plan.ts). It puts a few moves of that plan on the map at a time; the leader of each shard carries them out (group-mover.ts). All that it
- * needs to know is in the map or can be observed, so that the next leader can go on.
+ * Maintains the cluster map on the leader of the coordination group `c`. The leader creates the map, makes every member
+ * a voter or learner of `c`, and plans the placement of shards. It adds a few moves of that plan to the map at a time,
+ * and each shard's leader executes them. All state is in the map or can be observed, so the next leader can continue.
  */
 
 import { allMembers } from '../raft/quorum.js';
@@ -20,39 +20,35 @@ import {
 import { planPlacements } from '../shards/plan.js';
 import { chooseVoters } from '../shards/voters.js';
 
-/** Shards whose replicas move at the same time. */
 const CONCURRENT_MOVES_MAX = 2;
-/** Delay before looking again at what was proposed, ms: if the leader was transferring its leadership, it may not have been applied. */
+/** Delay before a proposal is checked, because a leadership transfer can drop it. */
 const RECHECK_MS = 1000;
 
-/** A member that has been under repair for longer than this is waiting for another member, ms. */
+/** A member whose repair takes longer than this is assumed to be waiting for another member. */
 const REPAIR_STALL_MS = 5000;
 
-/** A member without a link that has been silent for this long is not waited for, ms: neither to hand over what it has, nor to get a new replica. */
+/** After a disconnected member has been unresponsive this long, no file or replica transfer waits for it. */
 const UNRESPONSIVE_MS = 5000;
 
-/** What a map keeper needs from its node. */
 export interface PlacementControllerHost {
   now(): number;
-  /** The map, as this node has applied it. */
+  /** Returns the cluster map as this node has applied it. */
   map(): ClusterMap;
-  /** The full name of the cluster. */
+  /** Returns the cluster's name, including its digest. */
   clusterName(): string;
   initialMembers(): readonly JoiningNode[];
-  /** There is a link to the member. */
   isConnected(id: string): boolean;
-  /** How long a member has been under repair, ms; 0: it is not. */
+  /** Returns how long a member has been repairing its data, in ms, or 0 if it is not. */
   repairDuration(id: string): number;
-  /** How long a leaving member has to stay because too few others have some of its files, ms; 0: it can leave. */
+  /** Returns how many ms a leaving member must stay because its files have too few other copies, or 0. */
   requiredStay(leaving: string, staying: readonly string[]): number;
 }
 
-/** The settings that the cluster got at its first start. */
 export interface PlacementSettings {
   readonly shards: number;
-  /** The replication factor with which the map is founded. After that, only the map's counts. */
+  /** The initial replication factor. Once the cluster map exists, the map's value applies instead. */
   readonly copies: number;
-  /** A member that has been silent for this long is replaced if others can do its part, ms. */
+  /** A member that has been unresponsive for this long is replaced, if other members can take its replicas. */
   readonly replace_ms: number;
 }
 
@@ -60,7 +56,7 @@ export class PlacementController {
   readonly #coordination: Replica;
   readonly #settings: PlacementSettings;
   readonly #host: PlacementControllerHost;
-  /** Where each shard last was when it had the wanted replicas, as far as this leader has seen. */
+  /** The replicas of each shard when this leader last saw the shard with no move in progress. */
   readonly #settledReplicas = new Map<string, readonly string[]>();
   #nextCheckAt = Number.NEGATIVE_INFINITY;
 
@@ -70,21 +66,20 @@ export class PlacementController {
     this.#host = host;
   }
 
-  /** The map has changed, or the configuration of `c`. */
+  /** Called when the cluster map or the coordination group's configuration has changed. */
   requestCheck(): void {
     this.#nextCheckAt = Number.NEGATIVE_INFINITY;
   }
 
-  /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
     const { raft, readableIndex } = this.#coordination;
     if (!raft.isEstablishedLeader) {
       this.requestCheck();
-      // To clear an empty map makes a new table too, and this runs in every turn.
+      // Check the size first, because clearing even an empty Map allocates, and this runs in every loop iteration.
       if (this.#settledReplicas.size > 0) this.#settledReplicas.clear();
       return;
     }
-    // The decisions of the last leader are committed, and have to be applied first.
+    // The previous leader's committed decisions must be applied first.
     if (now < this.#nextCheckAt || readableIndex < raft.commit) return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
     const map = this.#host.map();
@@ -98,13 +93,13 @@ export class PlacementController {
 
   deadline(): number {
     const { raft, readableIndex } = this.#coordination;
-    // Otherwise the event that it waits for brings a turn.
+    // Otherwise no timer is needed, because the awaited election or commit triggers a loop iteration.
     return raft.isEstablishedLeader && readableIndex >= raft.commit
       ? Math.max(this.#nextCheckAt, 0)
       : Number.POSITIVE_INFINITY;
   }
 
-  /** Leaders report that shards have the replicas that were wanted at these epochs. */
+  /** Handles reports from shard leaders that their shards have reached the placement of these epochs. */
   onShardsSettled(shards: readonly (readonly [group: string, epoch: number])[]): void {
     const newlySettled = shards.filter(([group, epoch]) => {
       const placement = this.#host.map().placement(group);
@@ -121,18 +116,19 @@ export class PlacementController {
     const lost = this.#findLostMembers(members, now);
     this.#configureCoordinationGroup(map, members, staying, lost);
     const responsive = staying.filter(({ id }) => !lost.has(id));
-    // Fewer replicas are no better than some that may come back.
+    // If too few members are responsive, keep the lost ones: replicas that may return are better than none.
     const nodes = responsive.length >= Math.min(copies, staying.length) ? responsive : staying;
     if (nodes.length > 0) this.#proposeMoves(map, nodes, copies);
     this.#removeDrainedMembers(map, members);
-    // While a member leaves or is brought up to date, no event tells of each step.
+    // Poll while a member is leaving or catching up, because no event signals each step.
     const isChanging = staying.length < members.length || this.#coordination.raft.view().aim !== null;
     if (isChanging) this.#recheckIn(RECHECK_MS);
   }
 
   /**
-   * Members that are left out of all plans, because they wait for a lost one. A member under repair has to hear every other member. When a leaving member is
-   * lost, it would wait for that one, which itself waits until others have taken its part. So others do without both, until the lost one is removed.
+   * Returns the members to exclude from all plans to avoid a deadlock. A repairing member needs contact with every
+   * other member, so it waits for a leaving member that is down, whose removal in turn waits until others have taken
+   * its replicas. Plans therefore exclude both until the leaving member is removed.
    */
   #findBlockedMembers(members: readonly Member[]): ReadonlySet<string> {
     const isLost = members.some(({ id, state }) => state === 'leaving' && !this.#host.isConnected(id));
@@ -140,19 +136,19 @@ export class PlacementController {
     return new Set(waiting.map(({ id }) => id));
   }
 
-  /** Members that have not answered for long. A link says little: a member can keep it up and still not follow `c`. */
+  /** Returns the members that are unresponsive for `replace_ms`. An open link does not prove that one replicates. */
   #findLostMembers(members: readonly Member[], now: number): ReadonlySet<string> {
     const lost = new Set<string>();
     for (const { id } of members) {
       const remaining_ms = (this.#coordination.raft.contactAt(id) ?? now) + this.#settings.replace_ms - now;
       if (remaining_ms <= 0) lost.add(id);
-      // No event tells that a lost member answers again.
+      // Poll, because no event signals that a lost member is responding again.
       this.#recheckIn(remaining_ms <= 0 ? RECHECK_MS : remaining_ms);
     }
     return lost;
   }
 
-  /** Every member follows `c`, because its entries concern all of them. A leaving member follows `c` until nothing is left on it. */
+  /** Every member replicates the coordination group. A leaving member does so until it has no data left to move. */
   #configureCoordinationGroup(
     map: ClusterMap,
     members: readonly Member[],
@@ -189,7 +185,7 @@ export class PlacementController {
     return !this.#host.isConnected(id) && this.#host.now() >= lastContactAt + UNRESPONSIVE_MS;
   }
 
-  /** The replicas of a shard that are there or may be soon: not a new one on a node that went silent before it was filled. */
+  /** Returns a shard's replicas, excluding any new replica whose node became unresponsive before it caught up. */
   #expectedReplicas({ group, replicas, settled }: Placement): readonly string[] {
     if (settled) this.#settledReplicas.set(group, replicas);
     const previous = this.#settledReplicas.get(group) ?? replicas;
@@ -216,7 +212,7 @@ export class PlacementController {
     const isEligible = (id: string) => nodes.some((node) => node.id === id);
     placements.forEach(({ group, replicas, leader, epoch, settled }, i) => {
       const plan = planned[i];
-      // A shard that is moving completes that move first, unless it waits for a lost member.
+      // A moving shard completes its current move first, unless that move waits for a lost member.
       const isLost = replicas.some((id) => !isEligible(id) || !current[i]?.replicas.includes(id));
       if (plan === undefined || (!settled && !isLost)) return;
       const hasSameReplicas = plan.replicas.join() === replicas.join();
@@ -227,11 +223,10 @@ export class PlacementController {
     if (moves.length > 0) this.#propose(encodePlaceEntry(moves));
   }
 
-  /** Removes leaving members that have nothing left on them. */
   #removeDrainedMembers(map: ClusterMap, members: readonly Member[]): void {
     const { raft } = this.#coordination;
     const configuration = raft.configurationAt(raft.commit);
-    // A voter that is to stay as a learner is neither for a moment, so the configuration alone does not tell whether it has files.
+    // A voter that becomes a learner is briefly neither, so also check directly that the member has no data left.
     const isDrained = (id: string) => !mayHostShard(map, id) && !this.#hasLastCopies(id, members);
     const removable = members.filter(
       ({ id, state }) => state === 'leaving' && !allMembers(configuration).includes(id) && isDrained(id),
@@ -249,7 +244,7 @@ export class PlacementController {
   }
 }
 
-/** True while a shard is or may still be on that node. A shard that has not reached its wanted replicas may be on any node. */
+/** Returns true if a shard is or may still be on the node. A shard that is moving may be on any node. */
 function mayHostShard(map: ClusterMap, id: string): boolean {
   return [...map.placements()].some(({ replicas, settled }) => !settled || replicas.includes(id));
 }

@@ -1,11 +1,11 @@
 /** Keeps this node's zone on the cluster map equal to its `zone` setting. */
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 
-/** Minimum time between two reports, ms. It covers a rejected command and a map that lags behind the reply. */
+/** Minimum time between two zone reports. It covers a rejected command, and a cluster map that lags the response. */
 const RETRY_MS = 1000;
 
 export interface ZoneReporterHost {
-  /** The map as applied here; null while it cannot be read, or until every member supports `member.zone`. */
+  /** Returns the applied cluster map, or null while it is unreadable or some member does not support `member.zone`. */
   map(): Pick<ClusterMap, 'member' | 'zoneOf'> | null;
   /** Sends `member.zone`, and calls `done` after any outcome. */
   report(done: () => void): void;
@@ -25,12 +25,12 @@ export class ZoneReporter {
     this.#host = host;
   }
 
-  /** The map has changed. A command of this node's previous process can still arrive and set the old zone. */
+  /** Called when the cluster map changes, because a late command of the previous process can restore the old zone. */
   requestCheck(): void {
     this.#needsCheck = true;
   }
 
-  /** Called at the end of each turn. It needs no deadline, because heartbeats cause turns. */
+  /** Needs no deadline, because heartbeats trigger loop iterations regularly. */
   onIterationEnd(now: number): void {
     if (!this.#needsCheck || this.#isInFlight || now < this.#retryAt) return;
     const map = this.#host.map();

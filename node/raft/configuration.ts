@@ -1,13 +1,12 @@
-/** Configurations as entries of the log. A configuration is always the only entry of its run: so the head of a run mostly shows that it has none. */
+/** Raft configurations as log entries. Each is alone in its entry batch, so larger batches need no inspection. */
 import { type EntryBatch, EntryBatchError, firstEntry } from './run.js';
 import { CONFIGURATION_ENTRY, type Configuration } from './types.js';
 
-/** Encodes a configuration as the payload of an entry. */
 export function encodeConfiguration(configuration: Configuration): Buffer {
   return Buffer.from(JSON.stringify(configuration));
 }
 
-/** The configuration in a run, or null. The run has to be in memory. @throws RunError when the entry is a configuration that cannot be read */
+/** Null if the entry batch has no configuration or is not in memory. @throws EntryBatchError if it is malformed */
 export function readConfiguration(batch: EntryBatch): Configuration | null {
   if (batch.count !== 1 || batch.bytes === null) return null;
   const entry = firstEntry(batch.bytes);

@@ -1,29 +1,27 @@
-/** The order in which things become durable: saves, and the messages that wait for them (thesis 3.8; openraft, I/O ordering). */
+/** Orders a replica's disk writes and the messages that depend on them (thesis 3.8; openraft, I/O ordering). */
 import type { LogWrite, RaftState } from './state.js';
 import { send } from './state.js';
 import type { HardState, NodeId, PeerMessage } from './types.js';
 
-/** Kinds of messages that wait for a save: votes and acknowledgements. One of each kind may wait for each member. */
+/** Two kinds of message wait for a disk write: votes and acknowledgements. One of each can wait per member. */
 export const HELD_MESSAGE_KINDS = 2;
 
-/** Sends a message once the present hard state is durable: at once if it is. It replaces a waiting message of the same kind to the same peer. */
+/** Sends once the current term and vote are durable. Replaces any held message of the same kind to the same peer. */
 export function sendWhenDurable(s: RaftState, to: NodeId, message: PeerMessage): void {
   const sequence = s.isHardStateDirty ? s.writeSequence + 1 : s.hardStateSequence;
   if (sequence <= s.durableSequence) send(s, to, message);
   else s.heldMessages.set(`${to} ${message.kind}`, { sequence, term: s.term, outgoing: { to, message } });
 }
 
-/** True when the present term and vote are durable. */
 export function isHardStateDurable(s: RaftState): boolean {
   return !s.isHardStateDirty && s.hardStateSequence <= s.durableSequence;
 }
 
-/** True when there is something to save. */
 export function hasUnsavedChanges(s: RaftState): boolean {
   return s.isHardStateDirty || s.unsavedStart !== null || s.unsaved.length > 0;
 }
 
-/** What has to be saved now, or null. Afterwards the whole log is saved or being saved. */
+/** Returns the next disk write, or null if none is needed. Afterwards every entry is durable or being written. */
 export function takeWrite(s: RaftState, now: number): LogWrite | null {
   if (!hasUnsavedChanges(s)) return null;
   const sequence = ++s.writeSequence;
@@ -39,9 +37,9 @@ export function takeWrite(s: RaftState, now: number): LogWrite | null {
 }
 
 /**
- * Saves all entries that are not applied here again, at the end of the log on disk: after that, no older part of the log is needed for them. For replicas that
- * wait long to hear whether entries are committed, because they are cut off from a majority or in no configuration any more. While some of the entries still
- * have to be read back, it only asks for them.
+ * Rewrites all unapplied entries at the end of the write-ahead log, so that its older segments can be deleted. This
+ * serves replicas that wait a long time for a commit, because they are cut off from a majority or were removed. If some
+ * entries are not in memory, this call only requests that they be loaded.
  */
 export function rewriteUnapplied(s: RaftState, bytes_max: number): void {
   if (s.unsaved.length > 0 || s.pendingWrites.length > 0) return;
@@ -56,8 +54,8 @@ export function rewriteUnapplied(s: RaftState, bytes_max: number): void {
 }
 
 /**
- * The saves up to `sequence` are durable, and so are their entries that are still in the log. Sends the messages that waited for them. Returns how long it took
- * to save the present term and vote, ms, if this made them durable.
+ * Marks the disk writes up to `sequence`, and their entries still in the log, as durable, and sends the held messages.
+ * If this made the current term and vote durable, returns that write's duration in ms.
  */
 export function onWriteDurable(s: RaftState, sequence: number): number | undefined {
   let hardStateWrite_ms: number | undefined;
@@ -73,7 +71,7 @@ export function onWriteDurable(s: RaftState, sequence: number): number | undefin
   for (const [key, held] of s.heldMessages) {
     if (held.sequence > sequence) continue;
     s.heldMessages.delete(key);
-    // A message of an earlier term would promise what no longer holds.
+    // Drop a held message of an earlier term, because the vote or acknowledgement in it may no longer be valid.
     if (held.term === s.term) send(s, held.outgoing.to, held.outgoing.message);
   }
   return hardStateWrite_ms;

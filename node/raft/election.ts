@@ -1,4 +1,4 @@
-/** Elections: paper 5.2 and 5.4.1, with PreVote (thesis 9.6) so that a node that returns never deposes a working leader. */
+/** Leader election (Raft paper 5.2, 5.4.1). PreVote (thesis 9.6) keeps a returning node from deposing a leader. */
 import { isHardStateDurable, sendWhenDurable } from './durability.js';
 import { becomeLeader } from './leadership.js';
 import { isVoter, tallyVotes } from './quorum.js';
@@ -16,49 +16,50 @@ import {
 } from './state.js';
 import { invariant, type NodeId, type VoteReply, type VoteRequest } from './types.js';
 
-/** After a lost round, the next one starts after a random delay. The longest delay doubles from this with each attempt, up to an election timeout, ms. */
+/** The maximum random backoff after a lost election doubles from this with each attempt, up to `election_ms`. */
 const ELECTION_BACKOFF_MS = 50;
-/** Longest delay before an election, ms, when the connection to the leader has closed, or when no leader is known and a majority can be asked. */
+/** Maximum delay before an election if the leader's link has closed, or if a reachable quorum has no leader. */
 const FAST_ELECTION_DELAY_MS = 100;
-/** Delay before the successor of a lost leader stands, ms: the other voters have to miss the leader too, or they would refuse. */
+/** A failed leader's successor waits this long to campaign, so that the other voters notice the failure first. */
 const SUCCESSOR_DELAY_MS = 5;
-/** Longest delay before a replica stands in place of one with a shorter log, ms: several may have been asked, and should not stand at once. */
+/** Maximum jitter before a replica campaigns in place of a candidate with a shorter log, as several may do so. */
 const SUBSTITUTE_DELAY_MS = 10;
-/** A candidate extends its wait for votes by this many times the duration of saving its own vote. */
+/** A candidate extends its election timeout by this multiple of the time that it took to persist its own vote. */
 const SLOW_VOTER_FACTOR = 3;
 
-/** The election timer has run out: first asks whether an election could be won (PreVote). */
+/** Starts a PreVote round. Called when the election timer fires. */
 export function campaign(s: RaftState): void {
   resetElectionTimer(s);
-  // Forget the leader even without a vote: a leader that is not heard answers no reads.
+  // Even a replica that cannot campaign forgets the leader, because an unresponsive leader confirms no reads.
   clearLeader(s);
-  // If the own vote is still being saved, the election goes on: another round would wait behind that save and make the vote worthless.
+  // While this replica's vote is being written, a new round would only queue behind that write and waste the vote.
   if (!canCampaign(s) || (s.vote !== '' && !isHardStateDurable(s))) return;
   s.electionAttempts++;
   s.out.changed ||= s.role !== 'precandidate';
   s.role = 'precandidate';
   s.isTransferTarget = false;
   startRound(s);
-  // The own pre-vote counts at once; the own vote in the election counts only when it is durable.
+  // A replica's pre-vote for itself counts immediately. Its real vote counts only once it is durable.
   s.votes.set(s.self, true);
   advanceIfWon(s);
 }
 
-/** The leader has chosen this replica as its transfer target: so it skips PreVote, and voters do not protect the old leader. */
+/** Campaigns at the leader's request. The replica skips PreVote, and voters do not protect the current leader. */
 export function campaignAsTransferTarget(s: RaftState): void {
   if (!canCampaign(s)) return;
   s.isTransferTarget = true;
   becomeCandidate(s);
 }
 
-/** Shortens the wait for an election: no leader is known, and a majority can be asked. */
+/** Shortens the election timer. Called when no leader is known and a quorum is reachable. */
 export function expediteElection(s: RaftState): void {
   if (!shouldYieldElection(s)) campaignWithin(s, randomDelay(s, FAST_ELECTION_DELAY_MS));
 }
 
 /**
- * The connection to the leader has closed. All voters see that together, so they can agree without a word on one that stands at once, and votes are seldom split.
- * The others stand a little later, in case it cannot, or sees things differently.
+ * Schedules an election after the link to the leader has closed. All voters see that event, so they derive the same
+ * successor without communicating, and split votes are rare. The other voters campaign slightly later, in case the
+ * successor cannot campaign or sees different links.
  */
 export function scheduleFailover(s: RaftState): void {
   const remaining = configurationOf(s).voters.filter((id) => id === s.self || s.connectedPeers.has(id));
@@ -74,18 +75,16 @@ function campaignWithin(s: RaftState, ms: number): void {
   s.electionAt = Math.min(s.electionAt, s.now + ms);
 }
 
-/** Asks `id` for its vote again: the request may have been lost with the last link. */
+/** Repeats a vote request to `id`, because the first may have been lost with the previous link. */
 export function resendVoteRequest(s: RaftState, id: NodeId): void {
   if (isCampaigning(s) && !s.votes.has(id) && isVoter(configurationOf(s), id)) requestVote(s, id);
 }
 
-/** Ends a round that can no longer be won, instead of waiting for its timeout. */
 export function retryIfLost(s: RaftState): void {
   if (!isCampaigning(s)) return;
   if (tallyVotes(configurationOf(s), (id) => voteOf(s, id)) === 'lost') retrySoon(s);
 }
 
-/** A candidate asks for this replica's vote. */
 export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest): void {
   const { pre } = request;
   const makeReply = (granted: boolean, term: number): VoteReply => ({
@@ -95,10 +94,10 @@ export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest):
     pre,
     granted,
   });
-  // Do not tell a term that is not durable here: others would enter a term in which nobody can be elected yet.
+  // Never reveal a term that is not durable here: peers would enter a term in which no leader can be elected yet.
   const refuse = () => sendWhenDurable(s, from, makeReply(false, s.term));
-  // A replica that hears a leader protects it: it neither votes nor changes its term. Together with PreVote, this keeps a returning node from deposing the
-  // leader.
+  // A replica in contact with a leader neither votes nor changes its term. Together with PreVote, this keeps a
+  // returning node from deposing the leader.
   const hasLeaderContact =
     s.role === 'leader' || (s.leader !== '' && s.now - s.leaderContactAt < s.settings.election_ms);
   const protectsLeader = hasLeaderContact && !request.transfer;
@@ -106,7 +105,7 @@ export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest):
   if (pre) {
     if (protectsLeader) s.cutOffAt.set(from, s.now);
     else if (shouldIgnorePreVote(s, from, request)) return;
-    // A pre-vote changes nothing here. It is granted even if the real vote of that term went to another candidate.
+    // A pre-vote changes no state, so it can be granted even if another candidate has the real vote of that term.
     const granted = request.term > s.term && isLogUpToDate && !protectsLeader && s.repair === null;
     if (granted) send(s, from, makeReply(true, request.term));
     else refuse();
@@ -125,23 +124,22 @@ export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest):
     s.vote = from;
     s.isHardStateDirty = true;
   }
-  // A replica that votes for another one stops its own PreVote.
+  // A replica that votes for another candidate abandons its own PreVote round.
   if (s.role === 'precandidate') becomeFollower(s, s.term, '', '');
   resetElectionTimer(s);
   sendWhenDurable(s, from, makeReply(true, s.term));
 }
 
-/** A voter has answered this replica's request. */
 export function onVoteReply(s: RaftState, from: NodeId, reply: VoteReply): void {
   if (reply.pre && !reply.granted) s.preVoteRefusedAt.set(from, s.now);
   if (!reply.granted && reply.term > s.term) {
     const wasCampaigning = isCampaigning(s);
     becomeFollower(s, reply.term, '', `${from} is in term ${reply.term}`);
-    // The round was in a term that is already over: this does not speak against a round in the next term.
+    // The election round failed only because its term was outdated, so a round in the next term may succeed.
     if (wasCampaigning) retrySoon(s);
     return;
   }
-  // A granted pre-vote is not a vote: only answers to the current question count.
+  // A granted pre-vote is not a vote, so only replies to the current kind of request count.
   if (s.role !== (reply.pre ? 'precandidate' : 'candidate')) return;
   if (!reply.granted) {
     if (!s.votes.has(from)) s.votes.set(from, false);
@@ -152,7 +150,7 @@ export function onVoteReply(s: RaftState, from: NodeId, reply: VoteReply): void 
   }
 }
 
-/** The own vote has become durable after `took` ms. Only now are others asked for theirs, and only now does the wait for answers begin. */
+/** Called once this replica's vote is durable. Only then does a candidate request votes and start its timeout. */
 export function onVoteDurable(s: RaftState, write_ms: number): void {
   if (s.role === 'leader' || s.leader !== '' || s.vote === '') return;
   resetElectionTimer(s);
@@ -164,8 +162,8 @@ export function onVoteDurable(s: RaftState, write_ms: number): void {
 }
 
 /**
- * Another member misses the leader too, but has a shorter log and cannot win this vote: it may have been spared the last entries (thrift.ts). So this replica
- * stands without waiting for its own turn, unless an election has begun since its last leader.
+ * Campaigns early because another member has lost the leader but cannot get this replica's vote: that member's log is
+ * shorter, possibly due to thrifty replication. Does nothing if an election has begun since the last leader.
  */
 function campaignInstead(s: RaftState): void {
   if (s.role !== 'follower' || s.log.lastTerm !== s.term) return;
@@ -173,8 +171,8 @@ function campaignInstead(s: RaftState): void {
 }
 
 /**
- * True while this replica stands for election and has not lost yet: a request for the next term would only end that. A candidate with a longer log is heard
- * nevertheless, because it may win where this replica cannot.
+ * True if a pre-vote request must be ignored because it would abort this replica's undecided election. A candidate with
+ * a longer log is not ignored, because it may win where this replica cannot.
  */
 function shouldIgnorePreVote(s: RaftState, from: NodeId, { lastTerm, lastIndex }: VoteRequest): boolean {
   if (s.vote === '' || s.vote === from || s.leader !== '' || isUpToDate(s, lastTerm, lastIndex - 1)) return false;
@@ -184,7 +182,7 @@ function shouldIgnorePreVote(s: RaftState, from: NodeId, { lastTerm, lastIndex }
   );
 }
 
-/** The vote of a member. A member that cannot be asked counts as a refusal. */
+/** Returns a member's vote, or undefined if it is still pending. A disconnected member counts as a refusal. */
 function voteOf(s: RaftState, id: NodeId): boolean | undefined {
   return s.votes.get(id) ?? (id === s.self || s.connectedPeers.has(id) ? undefined : false);
 }
@@ -213,14 +211,14 @@ function startRound(s: RaftState): void {
 
 function requestVote(s: RaftState, id: NodeId): void {
   const pre = s.role === 'precandidate';
-  // Others are asked for votes only when the own vote is durable.
+  // A candidate requests votes only after its own vote is durable.
   if (!pre && !isHardStateDurable(s)) return;
   send(s, id, {
     kind: 'vote_request',
     group: s.group,
     term: campaignTerm(s),
     pre,
-    // Only durable entries are claimed: entries that a crash could take away must not decide an election.
+    // Report only durable entries, because entries that a crash could erase must not decide an election.
     lastIndex: s.log.durable,
     lastTerm: s.log.termAt(s.log.durable) ?? 0,
     transfer: s.isTransferTarget,
@@ -248,7 +246,7 @@ function retrySoon(s: RaftState): void {
   s.electionAt = Math.min(s.electionAt, s.now + ELECTION_BACKOFF_MS / 2 + randomDelay(s, backoff_ms_max));
 }
 
-// A later last term wins, then a greater length. Only entries that are durable here count, because entries that may get lost must not decide an election.
+// Compares last terms, then lengths. Only durable entries count, since a crash could erase the others.
 function isUpToDate(s: RaftState, lastTerm: number, lastIndex: number): boolean {
   const ownTerm = s.log.termAt(s.log.durable) ?? 0;
   return lastTerm > ownTerm || (lastTerm === ownTerm && lastIndex >= s.log.durable);

@@ -1,11 +1,10 @@
-/** Changes to the log of a replica, and what follows from them: what has to be saved, the configuration in force, the commit index. */
+/** Changes a replica's log, and updates the unsaved entries, active configuration and commit index to match. */
 import { readConfiguration } from './configuration.js';
 import { FollowerProgress } from './progress.js';
 import { type EntryBatch, lastIndexOf } from './run.js';
 import { activeConfiguration, adoptLeaderTime, onConfigurationChanged, otherMembers, type RaftState } from './state.js';
 import { invariant } from './types.js';
 
-/** Appends a run that continues the log. */
 export function appendBatch(s: RaftState, batch: EntryBatch): void {
   s.log.append(batch);
   s.appendTimes.record(s.log.last, s.now);
@@ -14,14 +13,13 @@ export function appendBatch(s: RaftState, batch: EntryBatch): void {
   activateConfiguration(s, batch);
 }
 
-/** Removes the entries from `index` on. */
 export function truncateLog(s: RaftState, index: number): void {
   invariant(index > s.commit, `entry ${index} is committed (${s.commit}) and must not be truncated`);
   invariant(index > s.verified, `entry ${index} matches the leader's log (${s.verified}) and must not be truncated`);
   s.log.truncate(index);
   s.appendTimes.truncate(index);
   s.durableTimes.truncate(index);
-  // Running saves may be overwritten by what follows, so they no longer prove entries from `index` on.
+  // Later writes may overwrite the pending ones, which therefore no longer make entries from `index` on durable.
   for (const write of s.pendingWrites) write.last = Math.min(write.last, index - 1);
   s.unsaved = s.unsaved.filter((batch) => batch.first < index);
   if (activeConfiguration(s).index < index) return;
@@ -29,7 +27,6 @@ export function truncateLog(s: RaftState, index: number): void {
   onConfigurationChanged(s);
 }
 
-/** Moves the commit index forward, never back. */
 export function advanceCommit(s: RaftState, index: number): void {
   if (index <= s.commit) return;
   invariant(index <= s.log.last, `cannot commit entry ${index}: the log ends at entry ${s.log.last}`);
@@ -43,8 +40,8 @@ export function advanceCommit(s: RaftState, index: number): void {
 }
 
 /**
- * Makes a leader track exactly the members of the configuration in force. New members are sent entries from `next` on. A removed member is tracked until it has
- * learned of its removal, as long as there is a link to it.
+ * Makes the leader track the members of the active configuration. New members are sent entries from `next` on. A
+ * removed member stays tracked while it is connected, until it has learned of its removal.
  */
 export function trackMembers(s: RaftState, next: number): void {
   const members = otherMembers(s);
@@ -56,7 +53,7 @@ export function trackMembers(s: RaftState, next: number): void {
     if (!s.progress.has(id)) s.progress.set(id, new FollowerProgress(next, s.now, s.connectedPeers.has(id)));
 }
 
-// A configuration is in force from the moment it is in the log; when it is cut from the log, the one before it is in force again (paper section 6).
+// A configuration is active as soon as it is in the log, and until it is truncated (Raft paper, section 6).
 function activateConfiguration(s: RaftState, batch: EntryBatch): void {
   const configuration = readConfiguration(batch);
   if (configuration === null) return;

@@ -1,4 +1,4 @@
-/** The follower's side of replication: paper 5.3. What a follower acknowledges is durable, and equal to the leader's log. */
+/** The follower's side of replication (Raft paper 5.3). It acknowledges only durable entries that match the leader. */
 import { readConfiguration } from './configuration.js';
 import { sendWhenDurable } from './durability.js';
 import { advanceCommit, appendBatch, truncateLog } from './entries.js';
@@ -7,7 +7,6 @@ import { decodeEntryBatch, type EntryBatch, EntryBatchError, lastIndexOf, retain
 import { becomeFollower, type RaftState, resetElectionTimer, send } from './state.js';
 import { type AppendReply, type AppendRequest, invariant, type NodeId } from './types.js';
 
-/** This replica has heard from the leader of `term`. */
 export function onLeaderContact(s: RaftState, from: NodeId, term: number): void {
   const knownLeader = term === s.term ? s.leader : '';
   invariant(knownLeader === '' || knownLeader === from, `two leaders in term ${term}: ${knownLeader} and ${from}`);
@@ -19,17 +18,17 @@ export function onLeaderContact(s: RaftState, from: NodeId, term: number): void 
   s.electionAttempts = 0;
 }
 
-/** Appends entries from the leader. @throws RunError when a run is malformed: nothing has changed then, and the link has to be closed */
+/** @throws EntryBatchError if an entry batch is malformed. Nothing changes, and the caller must close the link. */
 export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): void {
   if (message.term < s.term) {
-    // The answer waits until this term is durable: otherwise the sender would enter a term in which nobody can be elected yet.
+    // Reply only once the current term is durable, or the sender would enter a term that cannot elect a leader yet.
     sendWhenDurable(s, from, makeAppendReply(s, true, message.previousIndex, 0, 0));
     return;
   }
   const batches = decodeBatches(s, message);
   onLeaderContact(s, from, message.term);
   const { start } = s.log;
-  // Entries up to the start are known to be committed, so this leader has the same ones.
+  // Entries up to the log's start are committed, so they match the leader's without a check.
   if (message.previousIndex >= start.index && s.log.termAt(message.previousIndex) !== message.previousTerm) {
     const hint = s.log.lastPossibleMatch(message.previousIndex, message.previousTerm);
     send(s, from, makeAppendReply(s, true, message.previousIndex, hint, s.log.termAt(hint) ?? 0));
@@ -37,7 +36,7 @@ export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): vo
   }
   for (const batch of batches) mergeBatch(s, batch);
   const lastBatch = batches.at(-1);
-  // Only entries that this message verified count: the rest of the log may still differ from the leader's.
+  // Only the entries that this append covers are verified. The rest of the log may still differ from the leader's.
   const verified = Math.max(start.index, lastBatch === undefined ? message.previousIndex : lastIndexOf(lastBatch));
   s.verified = Math.max(s.verified, verified);
   s.knownCommit = Math.max(s.knownCommit, message.commit);
@@ -48,7 +47,7 @@ export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): vo
   checkRepairComplete(s);
 }
 
-/** Tells the leader up to which of its entries this log is durable, if an answer is owed. Called after every save. */
+/** If an acknowledgement is owed, sends the leader the highest durable, verified index. Called after each write. */
 export function acknowledgeEntries(s: RaftState): void {
   if (!s.ackOwed || s.leader === '') return;
   const match = Math.min(s.log.durable, s.verified);
@@ -84,7 +83,7 @@ function decodeBatches(s: RaftState, message: AppendRequest): EntryBatch[] {
   });
 }
 
-// Entries that are here already stay, whatever the order of messages: only a conflict removes entries (paper 5.3). Purged entries are skipped.
+// Only a conflict removes entries, so reordered appends are harmless (Raft paper 5.3). Skips compacted entries.
 function mergeBatch(s: RaftState, batch: EntryBatch): void {
   const { start } = s.log;
   const last = lastIndexOf(batch);

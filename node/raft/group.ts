@@ -1,7 +1,7 @@
 /**
- * One replica of one Raft group: events go in, an outbox comes out. It knows no disk, socket or clock; `now` is in monotonic milliseconds. The state is in
- * state.ts; what events do to it is in election.ts, leadership.ts, replication.ts, thrift.ts and following.ts, membership.ts, reads.ts, heartbeat.ts,
- * links.ts, durability.ts, snapshots.ts and repair.ts.
+ * One replica of one Raft group, as a pure state machine: events go in and an outbox comes out. It has no disk, socket
+ * or clock, and `now` is always in monotonic milliseconds. This class is a facade: the other files in this directory
+ * define the `RaftState` and handle the events.
  */
 import { hasUnsavedChanges, onWriteDurable, rewriteUnapplied, takeWrite } from './durability.js';
 import { campaign, campaignAsTransferTarget, onVoteDurable, onVoteReply, onVoteRequest } from './election.js';
@@ -54,11 +54,11 @@ import {
   raftViewOf,
 } from './view.js';
 
-/** Why a proposal was refused. */
 export type ProposalRejection = 'not leader' | 'handing over' | 'too much uncommitted';
 
 /**
- * A replica without a leader asks for an election at least once in two election timeouts. One request may be lost, so it counts as cut off for twice as long.
+ * A member counts as cut off from the leader for this many election timeouts after its pre-vote request. A leaderless
+ * replica sends one at least every two timeouts, and one request may be lost.
  */
 const CUT_OFF_TIMEOUTS = 4;
 
@@ -72,11 +72,11 @@ export class RaftGroup {
     this.#onDirty = options.onDirty ?? (() => {});
   }
 
-  // --- what happens -------------------------------------------------------------------------------------------------------------
+  // --- Input events ---
 
-  /** A message from another replica. `round` is the number of the next heartbeat round. @throws RunError on a malformed run. */
+  /** `round` is the number of the next heartbeat round. @throws EntryBatchError if an entry batch is malformed */
   receive(from: NodeId, message: GroupMessage, round: number, now: number): void {
-    // Nothing comes of many acknowledgements: those stir only if something does.
+    // Many acknowledgements produce no output, so an acknowledgement marks the group dirty only if it does.
     const s = message.kind === 'append_reply' ? this.#stateAt(now) : this.#beginEvent(now);
     if (s.repair?.phase === 'asking') return;
     switch (message.kind) {
@@ -108,7 +108,7 @@ export class RaftGroup {
     this.#markDirtyIfChanged();
   }
 
-  /** Appends entries to the log. Returns the index of the first entry, or why they were refused. */
+  /** Appends entries to the leader's log. Returns the index of the first entry, or the reason for rejection. */
   propose(entries: readonly Proposal[], now: number): number | ProposalRejection {
     const s = this.#beginEvent(now);
     if (s.role !== 'leader') return 'not leader';
@@ -122,50 +122,49 @@ export class RaftGroup {
   }
 
   /**
-   * Sets the members that the group is to get; null: those that it has. May be called at any time on any replica: a leader acts on it as long as it leads. A
-   * target without voters is ignored.
+   * Sets the members that the Raft group should move to; null keeps the current members. Can be called on any replica,
+   * but only a leader acts on it, for as long as it leads. A target without voters is ignored.
    */
   setTargetMembers(target: Members | null, now: number): void {
     setTargetMembers(this.#beginEvent(now), target);
   }
 
-  /** Asks for the index at which a read may be answered. The result comes in the outbox under `context`, which has to be new for every attempt. */
+  /** Requests a read index. The result appears in the outbox under `context`, which must be unique per attempt. */
   requestReadIndex(context: number, round: number, now: number, isUrgent = true): void {
     requestReadIndex(this.#beginEvent(now), '', context, round, isUrgent);
   }
 
-  /** True when neither the disk here nor that of `to` is slow, so that a transfer of leadership would not make commands wait for long. */
+  /** True if neither this node's disk nor that of `to` is slow, so a transfer would delay commands only briefly. */
   canTransferQuickly(to: NodeId, now: number): boolean {
     return canTransferQuickly(this.#stateAt(now), to);
   }
 
-  /** Begins to transfer leadership to another voter; false when that is not possible. */
+  /** Returns false if a leadership transfer to `to` is not possible. */
   transferLeadership(to: NodeId, now: number): boolean {
     return beginTransfer(this.#beginEvent(now), to);
   }
 
-  /** The best transfer target: of the voters that are connected and were heard lately, the one with the longest durable log; '' when there is none. */
+  /** Returns the connected, responsive voter with the longest durable log, or '' if there is none. */
   bestTransferTarget(now: number, isEligible?: (id: NodeId) => boolean): NodeId {
     return bestTransferTarget(this.#stateAt(now), isEligible);
   }
 
-  /** Stops leading, for example because the node's disk is full. */
+  /** Steps down as leader, for example because the node's disk is full. */
   resign(reason: string, now: number): void {
     const s = this.#beginEvent(now);
     if (s.role === 'leader') becomeFollower(s, s.term, '', reason);
   }
 
-  /** A link to a peer is up. Messages arrive over it in order, and none that was sent before. */
+  /** Called when a link to a peer is up. The link must deliver messages in order, and none from an earlier link. */
   onConnected(peer: NodeId, now: number): void {
     onLinkUp(this.#beginEvent(now), peer);
   }
 
-  /** The link to a peer is down. */
   onDisconnected(peer: NodeId, now: number): void {
     onLinkDown(this.#beginEvent(now), peer);
   }
 
-  /** The deadline has passed. The caller has made sure that no message was waiting. */
+  /** Called when `deadline` has passed. The caller must first have delivered all waiting messages. */
   tick(now: number): void {
     const s = this.#stateAt(now);
     if (now >= deferralDeadline(s)) replicateAll(s);
@@ -175,9 +174,9 @@ export class RaftGroup {
     this.#markDirtyIfChanged();
   }
 
-  /** A save and all earlier ones are durable, and their runs have places on disk. */
+  /** Called when disk write `sequence` and all earlier ones are durable and their entry batches have locations. */
   onWriteDurable(sequence: number, now: number): void {
-    // Others than a leader always need a turn: a deadline moves when a vote is durable.
+    // A non-leader is always marked dirty, because its election deadline moves when a vote becomes durable.
     const s = this.isLeader ? this.#stateAt(now) : this.#beginEvent(now);
     const hardStateWrite_ms = onWriteDurable(s, sequence);
     acknowledgeEntries(s);
@@ -189,100 +188,98 @@ export class RaftGroup {
     this.#markDirtyIfChanged();
   }
 
-  /** A run that the outbox asked for has been read from disk. */
   onBatchLoaded(batch: EntryBatch, bytes: Buffer, now: number): void {
     onBatchLoaded(this.#beginEvent(now), batch, bytes);
   }
 
-  /** The state machine has applied up to `index`. */
   onApplied(index: number): void {
     this.#state.applied = index;
     this.#evict(index);
   }
 
-  /** The state machine applies nothing for a while: entries that arrive meanwhile are dropped from memory once they are durable. */
+  /** Evicts durable entries above the memory limit even if they are unapplied. For use while applying is paused. */
   evictUnapplied(): void {
     this.#evict(Number.POSITIVE_INFINITY);
   }
 
-  /** A run that the state machine lacks has been read from disk. @throws RunError when the bytes are not those of the run */
+  /** Caches an entry batch read from disk for applying. @throws EntryBatchError if `bytes` is another batch */
   cacheBatch(batch: EntryBatch, bytes: Buffer): void {
     this.#state.log.load(batch, bytes);
   }
 
-  /** Saves all entries that are not applied again, if they have no more than `bytes_max`: the older parts of the log on disk can then be removed. */
+  /** Rewrites the unapplied entries, if they fit in `bytes_max`, so that older log segments can be deleted. */
   rewriteUnapplied(bytes_max: number, now: number): void {
     rewriteUnapplied(this.#beginEvent(now), bytes_max);
   }
 
-  /** Limits the bytes of the log in memory. Entries that are not durable or not applied stay. */
+  /** Evicts entries from memory down to the given limit. Entries that are not yet durable and applied stay. */
   trimCache(cache_bytes_max: number): void {
     this.#evict(this.#state.applied, cache_bytes_max);
   }
 
   /**
-   * Removes entries up to `index` from the log, except from a run that ends behind it. `checkpoint` is the index of a flushed checkpoint, not below `index`.
-   * Afterwards storage may remove entries up to `log.start`.
+   * Removes the entry batches that end at or before `index`. `checkpoint` is the index of a flushed checkpoint, at
+   * least `index`. Storage can then delete the entries up to `log.start`.
    */
   compact(index: number, checkpoint = index): void {
     compactLog(this.#state, index, checkpoint);
   }
 
-  /** A follower that the outbox named has installed a snapshot as of `index`. */
+  /** Called when a follower has installed the snapshot that the outbox requested, which ends at `index`. */
   onSnapshotSent(peer: NodeId, index: number, now: number): void {
     onSnapshotSent(this.#beginEvent(now), peer, index);
   }
 
-  /** Sending a snapshot to a follower that the outbox named has failed: the outbox will name it again. */
+  /** Called when sending a snapshot to a follower has failed. The outbox will request another. */
   onSnapshotFailed(peer: NodeId, now: number): void {
     onSnapshotFailed(this.#beginEvent(now), peer);
   }
 
   /**
-   * Whether a snapshot from the leader of `leaderTerm` may replace the state of this replica. To be called when the rows of the snapshot are durable, before
-   * they are used. First pass the leader's offer to `heartbeat`, with commit 0, because its term has to be durable.
+   * True if a snapshot, whose rows are durable but not yet in use, can replace this replica's state. First pass the
+   * leader's offer to `onHeartbeat` with commit 0, because `leaderTerm` must be durable.
    */
   canInstall(index: number, leaderTerm: number): boolean {
     return canInstallSnapshot(this.#state, index, leaderTerm);
   }
 
   /**
-   * The rows of a snapshot are in use: this replica has applied up to its index. Between a `mayInstall` that returned true and this call, the state machine
-   * must apply nothing. Returns false, and changes nothing, when this replica has applied that far by itself.
+   * Advances the replica to a snapshot whose rows are now in use. The state machine must apply nothing between
+   * `canInstall` and this call. Returns false, and changes nothing, if the replica has already applied that far.
    */
   installSnapshot(snapshot: RaftSnapshot, now: number): boolean {
     return installSnapshot(this.#beginEvent(now), snapshot);
   }
 
   /**
-   * Sets the greatest term of all other members. Each has to be asked over a link that came up after this replica's start; a member under repair answers with
-   * the term on its disk. From now on this replica follows, without a vote.
+   * Makes a replica under repair follow, without voting. `term` is the highest term of all other members, each queried
+   * over a link opened after this replica started. A member under repair reports the term on its disk.
    */
   enterRepairTerm(term: number, now: number): void {
     enterRepairTerm(this.#beginEvent(now), term);
   }
 
-  /** It has been recorded that the repair is over: from now on this replica votes again. */
+  /** Lets the replica vote again. Call this once the end of its repair has been persisted. */
   endRepair(): void {
     endRepair(this.#state);
-    // Tell the leader, if it has verified anything yet: only now can this replica be a transfer target or a voter.
+    // If the leader has verified any entries, notify it that this replica can now be a voter or transfer target.
     this.#state.ackOwed = this.#state.verified > 0;
     acknowledgeEntries(this.#state);
   }
 
-  /** The row of a leader for `peer` in heartbeat `round`, or null when this replica does not lead `peer`. */
+  /** Returns this group's row in the heartbeat to `peer`, or null if this replica does not lead `peer`. */
   heartbeatFor(peer: NodeId, round: number, now: number): Heartbeat['groups'][number] | null {
     return heartbeatFor(this.#stateAt(now), peer, round);
   }
 
-  /** Takes a leader's heartbeat. Returns null when this replica follows that leader in that term, else this replica's own term. */
+  /** Returns null if this replica follows the heartbeat's sender in that term, and otherwise its own term. */
   onHeartbeat(from: NodeId, term: number, commit: number, time: number, now: number): number | null {
     const peerTerm = onHeartbeat(this.#stateAt(now), from, term, commit, time);
     this.#markDirtyIfChanged();
     return peerTerm;
   }
 
-  /** A peer has answered heartbeat `round`, which was sent at `sentAt`: it follows (`stray` null), or is in term `stray`. */
+  /** Handles the reply to a heartbeat sent at `sentAt`. `peerTerm` is null if the peer follows this leader. */
   onHeartbeatReply(from: NodeId, round: number, sentAt: number, peerTerm: number | null, now: number): void {
     const s = this.#stateAt(now);
     onHeartbeatReply(s, from, round, sentAt, peerTerm);
@@ -290,14 +287,13 @@ export class RaftGroup {
     this.#markDirtyIfChanged();
   }
 
-  // --- what comes out ---------------------------------------------------------------------------------------------------------------
+  // --- Output ---
 
-  /** What has to be made durable now, or null. Each batch may hold at most one save of a group; saves have to complete in order. */
+  /** Returns the next disk write, or null. A write batch can hold one per group, and they must complete in order. */
   takeWrite(now: number): LogWrite | null {
     return takeWrite(this.#state, now);
   }
 
-  /** Everything else that came out since the last call. */
   takeOutbox(): RaftOutbox {
     const s = this.#state;
     this.#isDirty = false;
@@ -312,7 +308,7 @@ export class RaftGroup {
     return outbox;
   }
 
-  /** True when there may be something to take: an event came since the last `take`, or something has to be saved. */
+  /** True if there may be output: an event has arrived since the last `takeOutbox`, or a disk write is needed. */
   get isDirty(): boolean {
     return this.#isDirty || hasUnsavedChanges(this.#state);
   }
@@ -323,7 +319,6 @@ export class RaftGroup {
     return s.role === 'leader' ? Math.min(leadershipDeadline(s), deferralDeadline(s)) : s.electionAt;
   }
 
-  /** True when reads that are in a hurry wait for a round that has not been sent yet. */
   needsHeartbeatRound(nextRound: number): boolean {
     return (this.#state.reads.findLast(({ isUrgent }) => isUrgent)?.round ?? 0) >= nextRound;
   }
@@ -332,17 +327,20 @@ export class RaftGroup {
     return raftViewOf(this.#state);
   }
 
-  /** On a leader: the greatest index that is durable on each member, itself included. */
+  /** On a leader, returns the highest durable index of each member, including the leader. */
   matchIndexes(): Record<NodeId, number> {
     return matchIndexesOf(this.#state);
   }
 
-  /** On a leader: when the heartbeat that a member answered last was sent, monotonic ms; undefined for a node that is no member. */
+  /** On a leader, the send time of the last heartbeat that the member answered; undefined for a non-member. */
   contactAt(id: NodeId): number | undefined {
     return this.#state.progress.get(id)?.contactAt;
   }
 
-  /** On a leader: members that were heard within `ms` are being sent the log behind this entry; Infinity when there are none. */
+  /**
+   * On a leader, the lowest match index of the members that are being sent entries and responded within `ms`, or
+   * Infinity if there are none. These members still need the log after that index.
+   */
   lowestActiveMatch(ms: number, now: number): number {
     let index = Number.POSITIVE_INFINITY;
     for (const { isConnected, state, contactAt, match } of this.#state.progress.values())
@@ -350,69 +348,60 @@ export class RaftGroup {
     return index;
   }
 
-  /** On a leader: bytes of entries that are on their way to a member. */
   bytesInFlightTo(id: NodeId): number {
     return this.#state.progress.get(id)?.bytesInFlight ?? 0;
   }
 
-  /** True while entries are on their way to any member. */
   get hasEntriesInFlight(): boolean {
     for (const { bytesInFlight } of this.#state.progress.values()) if (bytesInFlight > 0) return true;
     return false;
   }
 
-  /** Members that have refused this replica a pre-vote since `time`, monotonic ms. */
   preVoteRefusersSince(time: number): NodeId[] {
     return [...this.#state.preVoteRefusedAt].filter(([, refusedAt]) => refusedAt >= time).map(([id]) => id);
   }
 
-  /** True when a member does not hear the leader although this replica does: the member has lately asked for an election. */
+  /** True if the member recently requested a pre-vote while this replica was in contact with the leader. */
   isCutOff(id: NodeId, now: number): boolean {
     const { cutOffAt, settings } = this.#state;
     return now - (cutOffAt.get(id) ?? Number.NEGATIVE_INFINITY) < CUT_OFF_TIMEOUTS * settings.election_ms;
   }
 
-  /** How full the queues of this replica are. */
   queueDepths(): RaftQueueDepths {
     return queueDepthsOf(this.#state);
   }
 
-  /** When what became of an entry. */
   entryTimes(index: number): EntryTimes {
     return entryTimesOf(this.#state, index);
   }
 
-  /** The configuration in force at an entry that is not purged, for a checkpoint there. */
+  /** The entry at `index` must not be compacted. */
   configurationAt(index: number): Configuration {
     return configurationAt(this.#state, index);
   }
 
-  /** The configuration in force: the same object until it changes. */
+  /** The active configuration. Returns the same object until the configuration changes. */
   get configuration(): Configuration {
     return configurationOf(this.#state);
   }
 
-  /** True when the node is a member, by the configuration in force. */
   includes(id: NodeId): boolean {
     return allMembers(configurationOf(this.#state)).includes(id);
   }
 
-  /** True when the members for which `has` holds could commit entries, by the configuration in force. */
   isQuorum(has: (id: NodeId) => boolean): boolean {
     return isQuorum(configurationOf(this.#state), has);
   }
 
-  /** True when the node has a vote, by the configuration in force. */
   hasVoter(id: NodeId): boolean {
     return isVoter(configurationOf(this.#state), id);
   }
 
-  /** @throws InvariantError when the state contradicts the algorithm. */
   checkInvariants(): void {
     checkInvariants(this.#state);
   }
 
-  // Single facts that are cheap to read, for code that runs often.
+  // Cheap accessors for hot paths, which should not build a whole `view`.
 
   get id(): GroupId {
     return this.#state.group;
@@ -423,19 +412,17 @@ export class RaftGroup {
   get term(): number {
     return this.#state.term;
   }
-  /** The term on disk. A checkpoint may be flushed only when this has reached the `term` at the time of its cut (snapshots.ts, mayInstall). */
+  /** The term on disk. A checkpoint can be flushed only once this has reached the term in which it began. */
   get durableTerm(): number {
     return this.#state.durableTerm;
   }
-  /** False when this replica is not in the group: not yet or no longer. */
   get isMember(): boolean {
     return this.includes(this.#state.self);
   }
-  /** True while this replica has no vote because it has lost part of its data. */
+  /** True while this replica cannot vote because it has lost data. */
   get isRepairing(): boolean {
     return this.#state.repair !== null;
   }
-  /** The candidate that this replica voted for in `term`, or ''. */
   get vote(): NodeId {
     return this.#state.vote;
   }
@@ -445,15 +432,15 @@ export class RaftGroup {
   get commit(): number {
     return this.#state.commit;
   }
-  /** The highest commit index that it has heard of since its start: it may lack entries up to there. 0 until it has heard of one. */
+  /** Highest commit index seen since startup, or 0. The local log may not have reached it yet. */
   get knownCommit(): number {
     return this.#state.knownCommit;
   }
-  /** True on a leader whose no-op is committed. */
+  /** True on a leader that has committed the no-op entry of its term. */
   get isEstablishedLeader(): boolean {
     return this.#state.role === 'leader' && this.#state.commit >= this.#state.termStart;
   }
-  /** Cluster time, ms. On a leader it goes on between events. */
+  /** Returns the cluster time in ms. On a leader it also advances between events. */
   clusterTimeAt(now: number): number {
     return clusterTime(this.#stateAt(now));
   }
@@ -461,7 +448,7 @@ export class RaftGroup {
     return this.#state.log;
   }
 
-  // Entries that still have to be written stay in memory, even when an older record on disk has them too (`rewrite`).
+  // Entries that await a write stay in memory, even if an older record on disk has them too (`rewriteUnapplied`).
   #evict(evictUpTo: number, cache_bytes_max?: number): void {
     const { log, unsaved } = this.#state;
     log.evict(Math.min(evictUpTo, (unsaved[0]?.first ?? Number.POSITIVE_INFINITY) - 1), cache_bytes_max);
@@ -477,8 +464,8 @@ export class RaftGroup {
     this.#isDirty = true;
   }
 
-  // Most heartbeats of a cluster at rest only say that all is as before, and of the disks that save an entry only one makes the majority. The end of the turn
-  // need not look at the group for the others.
+  // Most heartbeats of an idle cluster change nothing, and only one of the writes of an entry completes the majority.
+  // After all other such events, the end of the loop iteration can skip this group.
   #markDirtyIfChanged(): void {
     const { applied, commit, out } = this.#state;
     const { messages, reads, loads, snapshots, repaired, changed } = out;

@@ -1,4 +1,4 @@
-/** Heartbeats from the view of one group: its row in a round of the node, and what the answer to a round tells the leader (multi.ts). */
+/** One Raft group's part in the node's coalesced heartbeats: builds its row, and handles rows and replies. */
 import { advanceCommit } from './entries.js';
 import { onLeaderContact } from './following.js';
 import { postponeQuorumCheck } from './leadership.js';
@@ -8,34 +8,34 @@ import { sendProbe } from './replication.js';
 import { adoptLeaderTime, becomeFollower, clusterTime, type RaftState } from './state.js';
 import { type Heartbeat, LostEntriesError, type NodeId } from './types.js';
 
-/** The pause before a silent member is sent something again doubles this many times: its disk may be slow. */
+/** The backoff before entries are resent to a member doubles at most this many times. Its disk may be slow. */
 const RESEND_DOUBLINGS_MAX = 6;
 
-/** The row of a leader for `peer` in heartbeat `round`, or null when this replica does not lead `peer`. */
+/** Returns this group's row in the heartbeat to `peer`, or null if this replica does not lead `peer`. */
 export function heartbeatFor(s: RaftState, peer: NodeId, round: number): Heartbeat['groups'][number] | null {
   const progress = s.progress.get(peer);
   if (s.role !== 'leader' || progress === undefined) return null;
   if (progress.firstRound === 0) progress.firstRound = round;
-  // The commit index is limited to what this peer is known to hold: behind that, its log may differ.
+  // Cap the commit index at the peer's match index, because the peer's log may differ after that index.
   return [s.group, s.term, Math.min(progress.match, s.commit), clusterTime(s)];
 }
 
 /**
- * Takes a leader's heartbeat. Returns null when this replica follows that leader in that term, else this replica's own term, as far as it is durable.
- * @throws ForgottenError when the leader has acknowledgements from this replica for entries that are not here
+ * Returns null if this replica follows the heartbeat's sender in that term, and otherwise its own durable term.
+ * @throws LostEntriesError if this replica has acknowledged entries that are no longer in its log
  */
 export function onHeartbeat(s: RaftState, from: NodeId, term: number, commit: number, time: number): number | null {
   if (term < s.term || s.repair?.phase === 'asking') return Math.min(s.term, s.durableTerm);
   onLeaderContact(s, from, term);
-  // The cluster time of a leader counts only when the leader's first entry is here.
+  // Adopt a leader's cluster time only once this log has an entry of that leader's term.
   if (term === s.log.lastTerm) adoptLeaderTime(s, term, time);
   s.knownCommit = Math.max(s.knownCommit, commit);
   if (s.repair !== null) {
-    // The leader may rely on acknowledgements of entries that are lost here: only entries that were verified since the loss count.
+    // The leader may rely on acknowledgements of lost entries, so commit only what was verified since the loss.
     advanceCommit(s, Math.min(commit, s.verified));
     retryRepairTarget(s);
   } else {
-    // The leader knows only from this replica itself that it holds these entries.
+    // A heartbeat's commit index never exceeds what this replica acknowledged, so a shorter log means data loss.
     if (commit > s.log.last)
       throw new LostEntriesError(
         `this replica of Raft group ${s.group} acknowledged entries up to ${commit}, but its log ends at ${s.log.last}`,
@@ -46,7 +46,7 @@ export function onHeartbeat(s: RaftState, from: NodeId, term: number, commit: nu
   return null;
 }
 
-/** `from` has answered heartbeat `round`, which was sent at `sentAt`: it follows (`stray` null), or is in term `stray`. */
+/** Handles the reply to a heartbeat sent at `sentAt`. `peerTerm` is null if the peer follows this leader. */
 export function onHeartbeatReply(
   s: RaftState,
   from: NodeId,
@@ -60,12 +60,12 @@ export function onHeartbeatReply(
   }
   const progress = s.progress.get(from);
   if (s.role !== 'leader' || progress === undefined) return;
-  // Rounds are numbered for the node, not for the group: answers to rounds before this leadership prove nothing.
+  // Heartbeat rounds are numbered per node, not per group, so ignore replies to rounds before this leadership.
   if (progress.firstRound === 0 || round < progress.firstRound) return;
   progress.round = Math.max(progress.round, round);
   progress.contactAt = Math.max(progress.contactAt, sentAt);
   postponeQuorumCheck(s);
-  // The member hears this leader, but has owed an answer for long: the append or its answer was lost, or a snapshot has failed. So try again.
+  // Retry if the member answers heartbeats but its append reply is overdue: a message was lost or a snapshot failed.
   const hasPendingEntries = progress.appendsInFlight > 0 || progress.next <= s.log.last;
   const needsProgress = progress.state === 'snapshot' ? !progress.isSendingSnapshot : hasPendingEntries;
   const isOverdue =

@@ -1,9 +1,9 @@
-/** What must hold for a replica after every event. Cheap enough to be checked at every step of a simulation (after LogCabin's list, shortened). */
+/** Invariants of a replica, after LogCabin's list. They are cheap enough to check at every step of a simulation. */
 import { isVoter } from './quorum.js';
 import { configurationOf, otherMembers, type RaftState } from './state.js';
 import { invariant } from './types.js';
 
-/** @throws InvariantError that names what does not hold */
+/** @throws InvariantError that describes the violated invariant */
 export function checkInvariants(s: RaftState): void {
   const { log } = s;
   invariant(

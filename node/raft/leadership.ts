@@ -1,4 +1,4 @@
-/** The duties of a leader: beginning its term, watching that it may go on, and transferring leadership (thesis 3.10). */
+/** A leader's duties: starting its term, checking its quorum, and transferring leadership (thesis 3.10). */
 import { trackMembers } from './entries.js';
 import type { FollowerProgress } from './progress.js';
 import { isVoter, quorumValue } from './quorum.js';
@@ -14,18 +14,21 @@ import {
 import { invariant, NOOP_ENTRY, type NodeId } from './types.js';
 
 /**
- * A voter that missed this many heartbeats cannot take over, because it may be hanging although its link is up. Where intervals are short, the limit is a
- * quarter of an election timeout, since contact is recorded less often than that (multi.ts).
+ * A voter that missed this many heartbeats cannot be a transfer target, because it may be hung although its link is up.
+ * The limit is at least a quarter of an election timeout, because contact can be recorded that rarely.
  */
 const MISSED_HEARTBEATS_MAX = 3;
 
-/** A disk is slow when another one takes less than this part of its time. */
+/** The leader's disk counts as slow if another voter's disk is more than this many times as fast. */
 const SLOW_DISK_FACTOR = 4;
 
-/** A check is put off when it is due within this share of an election timeout: in time before the next round at rest, and seldom where reads bring many. */
+/**
+ * A quorum check is postponed only if it is due within this fraction of an election timeout. That is early enough for
+ * an idle group's next heartbeat round, and rare when reads cause many rounds.
+ */
 const POSTPONE_FRACTION = 2 / 3;
 
-/** This replica has won an election. Its no-op commits the entries of earlier terms, and only after that may reads be answered (paper 5.4.2, 8). */
+/** The new leader's no-op commits the entries of earlier terms, and reads wait for it (Raft paper 5.4.2, 8). */
 export function becomeLeader(s: RaftState): void {
   invariant(s.role !== 'leader', 'a replica that is already the leader must not be elected again');
   s.role = 'leader';
@@ -47,8 +50,8 @@ export function becomeLeader(s: RaftState): void {
 }
 
 /**
- * Begins to transfer leadership to `to`. False when this replica does not lead, `to` is no fit voter, or a transfer is under way. From now on proposals are
- * refused, until the transfer target has won, its link is gone or an election timeout has passed.
+ * Returns false if this replica is not the leader, `to` is not eligible or a transfer is in progress. Otherwise,
+ * proposals are rejected until `to` has won, its link has closed or an election timeout has passed.
  */
 export function beginTransfer(s: RaftState, to: NodeId): boolean {
   const progress = s.progress.get(to);
@@ -60,7 +63,7 @@ export function beginTransfer(s: RaftState, to: NodeId): boolean {
   return true;
 }
 
-/** Tells the transfer target to begin its election once it has all entries. Called whenever it acknowledges some. */
+/** Sends TimeoutNow to the transfer target once it has all entries. Called whenever a follower's log advances. */
 export function sendTimeoutNowIfReady(s: RaftState): void {
   if (s.transfer === null || s.transfer.isTimeoutNowSent) return;
   const progress = s.progress.get(s.transfer.to);
@@ -69,10 +72,7 @@ export function sendTimeoutNowIfReady(s: RaftState): void {
   send(s, s.transfer.to, { kind: 'timeout_now', group: s.group, term: s.term });
 }
 
-/**
- * The best transfer target: of the voters that are connected and were heard lately, the one with the longest durable log; '' when there is none. A voter that
- * is about to leave the group is never chosen.
- */
+/** Returns the connected, responsive voter with the longest durable log, or ''. Skips voters that are leaving. */
 export function bestTransferTarget(s: RaftState, isEligible: (id: NodeId) => boolean = () => true): NodeId {
   let best = '';
   let bestMatch = -1;
@@ -90,7 +90,7 @@ export function bestTransferTarget(s: RaftState, isEligible: (id: NodeId) => boo
   return best;
 }
 
-// Commands wait until the transfer target has won: they would wait in vain for a voter that hangs, has no vote yet or is far behind.
+// Commands wait during a transfer, so exclude a voter that is hung, under repair or in need of a snapshot.
 function canTakeOver(
   { now, settings }: RaftState,
   { isConnected, contactAt, isRepairing, state }: FollowerProgress,
@@ -99,27 +99,26 @@ function canTakeOver(
   return isConnected && contactAt >= contactCutoff && !isRepairing && state !== 'snapshot';
 }
 
-/** Lets a leader check whether it may go on leading. */
+/** Steps down if the leader has lost its quorum, and transfers leadership if the leader's disk is slow. */
 export function checkLeadership(s: RaftState): void {
   clusterTime(s);
   if (s.transfer !== null && s.now >= s.transfer.deadline) s.transfer = null;
   if (s.now < s.quorumCheckAt) return;
   const { election_ms } = s.settings;
   const contactAt = quorumContactAt(s);
-  // Not before contact can have been lost for too long, unless the disk has to be watched.
+  // Check again when quorum contact could have expired, or sooner if a pending disk write must be monitored.
   s.quorumCheckAt = Math.max(s.now + election_ms / 4, s.pendingWrites.length > 0 ? 0 : contactAt + election_ms);
   if (s.now - contactAt >= election_ms) becomeFollower(s, s.term, '', 'no majority answers');
   else if (s.transfer === null && hasSlowDisk(s)) beginTransfer(s, bestTransferTarget(s));
 }
 
-/** A member has answered a heartbeat. Puts off a check that would find nothing wrong, so that a leader at rest does not wake for it. */
+/** After a heartbeat reply, postpones a quorum check that would pass, so that an idle leader need not wake for it. */
 export function postponeQuorumCheck(s: RaftState): void {
   const { election_ms } = s.settings;
   if (s.pendingWrites.length > 0 || s.quorumCheckAt - s.now > election_ms * POSTPONE_FRACTION) return;
   s.quorumCheckAt = Math.max(s.quorumCheckAt, quorumContactAt(s) + election_ms);
 }
 
-/** When `watchOver` has to be called next. */
 export function leadershipDeadline(s: RaftState): number {
   return Math.min(
     s.quorumCheckAt,
@@ -128,7 +127,7 @@ export function leadershipDeadline(s: RaftState): number {
   );
 }
 
-// A majority of voters has answered heartbeats that were sent then or later. A leader needs that within an election timeout (CheckQuorum, thesis 6.2).
+// Send time of the latest heartbeat that a quorum answered, for CheckQuorum (thesis 6.2).
 function quorumContactAt(s: RaftState): number {
   return quorumValue(configurationOf(s), (id) =>
     id === s.self ? s.now : (s.progress.get(id)?.contactAt ?? Number.NEGATIVE_INFINITY),
@@ -136,8 +135,8 @@ function quorumContactAt(s: RaftState): number {
 }
 
 /**
- * True when this leader's disk does not sync, but that of another voter does: the other voter has already saved what is still being saved here, in far less
- * time. If all disks are equally slow, the leader stays, because an election would have to wait for them too.
+ * True if the leader's disk write is stalled and another voter has already persisted the same entries much faster. If
+ * all disks are equally slow, the leader stays, because an election would have to wait for them too.
  */
 function hasSlowDisk(s: RaftState): boolean {
   const [write] = s.pendingWrites;
@@ -152,8 +151,8 @@ function hasSlowDisk(s: RaftState): boolean {
 }
 
 /**
- * True when a transfer to `to` makes commands wait for less time than an election: neither disk is slow, and `to` has all that is committed, except what it is
- * being spared.
+ * True if a transfer to `to` would delay commands less than an election: neither disk is slow, and `to` has all
+ * committed entries except those that thrifty replication has deferred.
  */
 export function canTransferQuickly(s: RaftState, to: NodeId): boolean {
   const limit_ms = s.settings.election_ms / 4;

@@ -1,4 +1,4 @@
-/** What a replica concludes when links come up or go down. A closed connection is evidence; mere silence would only be a hint. */
+/** A replica's reaction to peer links opening and closing. A closed link is stronger evidence than a timeout. */
 import { expediteElection, resendVoteRequest, retryIfLost, scheduleFailover } from './election.js';
 import { isQuorum } from './quorum.js';
 import { dropReadsOf } from './reads.js';
@@ -6,7 +6,7 @@ import { sendProbe } from './replication.js';
 import { clearLeader, configurationOf, type RaftState, resetElectionTimer, shouldYieldElection } from './state.js';
 import type { NodeId } from './types.js';
 
-/** A link to `peer` is up. Nothing that was sent before arrives over it. */
+/** Called when a link to `peer` is up. The link must not deliver messages that were sent over an earlier link. */
 export function onLinkUp(s: RaftState, peer: NodeId): void {
   s.connectedPeers.add(peer);
   const progress = s.progress.get(peer);
@@ -16,13 +16,12 @@ export function onLinkUp(s: RaftState, peer: NodeId): void {
   }
   resendVoteRequest(s, peer);
   if (peer === s.firstCandidate && shouldYieldElection(s)) resetElectionTimer(s);
-  // When no leader is known and a majority can be asked, there is no reason to wait for silence. A running election goes on.
+  // If no leader is known and a quorum is reachable, skip the election timeout. A running election continues.
   const isLeaderless = s.role === 'follower' && s.leader === '';
   if (isLeaderless && isQuorum(configurationOf(s), (id) => id === s.self || s.connectedPeers.has(id)))
     expediteElection(s);
 }
 
-/** The link to `peer` is down. */
 export function onLinkDown(s: RaftState, peer: NodeId): void {
   s.connectedPeers.delete(peer);
   const progress = s.progress.get(peer);
@@ -32,7 +31,7 @@ export function onLinkDown(s: RaftState, peer: NodeId): void {
     s.out.snapshots = s.out.snapshots.filter((id) => id !== peer);
     if (progress.isLeaving) s.progress.delete(peer);
   }
-  // A transfer target that was told to begin may be in its election already: wait for it.
+  // A transfer target that was sent TimeoutNow may already be campaigning, so keep waiting for it.
   if (s.transfer?.to === peer && !s.transfer.isTimeoutNowSent) s.transfer = null;
   dropReadsOf(s, peer);
   retryIfLost(s);

@@ -1,30 +1,28 @@
-/** A group's log as the core sees it: where it begins, its runs in order, which of them are durable here, and which are in memory. */
+/** A Raft group's log as an ordered list of entry batches. Tracks which are durable and which are in memory. */
 import { decodeEntryBatch, type EntryBatch, EntryBatchError, lastIndexOf, retainBatch, sliceBatch } from './run.js';
 import { invariant } from './types.js';
 
-/** Runs that are read from disk at once for one follower. */
 const READ_AHEAD_BATCHES_MAX = 64;
 
-/** Where a log begins: entries up to `index`, which has the term `term`, are in a checkpoint and no longer in the log. */
+/** The point after which a log begins. Entries up to `index`, whose term is `term`, are only in a checkpoint. */
 export interface LogStart {
   readonly index: number;
   readonly term: number;
 }
 
-/** The start of a log from which nothing has been removed. */
 export const INITIAL_LOG_START: LogStart = { index: 0, term: 0 };
 
-/** What to send next: runs that are in memory, or else runs that have to be read from disk first. */
+/** The next entry batches to send to a follower, or else the batches that must first be read from disk. */
 export interface LogSlice {
   readonly batches: Buffer[];
   readonly bytes: number;
-  /** Index of the last entry in `runs`; the index before the slice when there are none. */
+  /** Index of the last entry in `batches`, or the index before the slice if `batches` is empty. */
   readonly last: number;
-  /** The next runs when they are not in memory, in order: ask again once the first has been loaded. Empty when `runs` is not. */
+  /** Entry batches to read from disk, in order. Retry once the first is loaded. Empty unless `batches` is empty. */
   readonly missing: readonly EntryBatch[];
 }
 
-/** A log that can only be read. Only the core changes it, because it knows what still has to be saved. */
+/** A read-only view of the log. Only the consensus core changes the log, because it tracks what is unsaved. */
 export type LogView = Pick<
   RaftLog,
   | 'start'
@@ -43,24 +41,22 @@ export type LogView = Pick<
 
 export class RaftLog {
   #start: LogStart;
-  /** Without gaps, ascending, terms never falling. The first run may begin before the start: its entries up to there are no part of the log. */
+  /** Contiguous, with non-decreasing terms. Entries of the first batch up to `#start` are not part of the log. */
   readonly #batches: EntryBatch[];
-  /** Entries up to here are durable on this node, in its log or in a checkpoint. Invariant: start <= durable <= last. */
+  /** Highest index that is durable here, in the log or a checkpoint. Invariant: start <= durable <= last. */
   #durable: number;
   readonly #cache_bytes_max: number;
-  /** Bytes in memory of runs that were appended. */
   #appendedBytes = 0;
-  /** All runs before this position have been dropped from memory, as far as they were appended. */
+  /** Eviction has already visited the appended entry batches before this array position. */
   #evictionCursor: number;
   readonly #reloaded_bytes_max: number;
-  /** Runs that were read back for a follower or to be applied, oldest first. */
+  /** Entry batches that were read back from disk for a follower or the state machine, oldest first. */
   readonly #reloaded = new Set<EntryBatch>();
   #reloadedBytes = 0;
 
   /**
-   * `runs` are what recovery found: durable, and not in memory. Memory holds about `cache_bytes_max` of appended runs, and about `reloaded_bytes_max` of runs
-   * that were read back. With a `checkpoint`, `runs` begin right behind it or hold its entry; runs from before it serve followers that were away for a short
-   * time.
+   * `batches` are durable and not in memory. They must contain the `checkpoint` entry or begin right after it; older
+   * batches serve followers that were briefly offline. The two memory limits are approximate.
    */
   constructor(
     batches: readonly EntryBatch[],
@@ -84,17 +80,16 @@ export class RaftLog {
     );
   }
 
-  /** Entries up to the start are purged. */
   get start(): LogStart {
     return this.#start;
   }
 
-  /** Index of the first entry that is here, or would be if there were one. */
+  /** Index of the first entry, or of the next entry if the log is empty. */
   get first(): number {
     return this.#start.index + 1;
   }
 
-  /** Index of the last entry; that of the start when the log is empty. */
+  /** Index of the last entry, or `start.index` if the log is empty. */
   get last(): number {
     const batch = this.#batches.at(-1);
     return batch === undefined ? this.#start.index : lastIndexOf(batch);
@@ -108,39 +103,37 @@ export class RaftLog {
     return this.#durable;
   }
 
-  /** Number of runs in the log. */
   get batchCount(): number {
     return this.#batches.length;
   }
 
-  /** Cluster time of the last run, ms; 0 when there is none. */
+  /** Cluster time of the last entry batch in ms, or 0 if the log is empty. */
   get lastTime(): number {
     return this.#batches.at(-1)?.time ?? 0;
   }
 
-  /** Bytes of all runs in memory. */
   get cachedBytes(): number {
     return this.#appendedBytes + this.#reloadedBytes;
   }
 
-  /** Term of the entry at `index`, or of the start (0 before the very first entry); undefined before the start and beyond the end. */
+  /** Returns the term of an entry or of the log's start (0 at index 0). Undefined for any other index. */
   termAt(index: number): number | undefined {
     return index === this.#start.index ? this.#start.term : this.batchAt(index)?.term;
   }
 
-  /** The run that holds the entry at `index`; undefined when the entry is purged or not there yet. */
+  /** Returns the entry batch that contains `index`, or undefined if that entry is compacted or not yet appended. */
   batchAt(index: number): EntryBatch | undefined {
     return index <= this.#start.index || index > this.last ? undefined : this.#batches[this.#positionOf(index)];
   }
 
-  /** True while a run is part of the log: it may have been removed while it was read from disk. */
+  /** True if the entry batch is still in the log. It may have been removed while it was being read from disk. */
   contains(batch: EntryBatch): boolean {
     return this.batchAt(lastIndexOf(batch)) === batch;
   }
 
   /**
-   * The greatest index <= `index` whose term is <= `term`: up to there, a log that ends with `term` could agree with this one. An index before the start only
-   * says that this log cannot tell.
+   * Returns the highest index <= `index` whose term is <= `term`: the last point at which a log that ends in `term`
+   * could match this log. A result before the log's start means that the point is unknown.
    */
   lastPossibleMatch(index: number, term: number): number {
     const { index: start, term: startTerm } = this.#start;
@@ -154,7 +147,6 @@ export class RaftLog {
     return startTerm <= term ? start : start - 1;
   }
 
-  /** Appends a run that continues the log. */
   append(batch: EntryBatch): void {
     invariant(
       batch.first === this.last + 1,
@@ -168,7 +160,7 @@ export class RaftLog {
     if (batch.bytes !== null) this.#appendedBytes += batch.size;
   }
 
-  /** Removes the entries from `index` on. A run that is cut in the middle keeps its place on disk: replay cuts it in the same way. */
+  /** Removes the entries from `index` on. A split entry batch keeps its disk location, as replay splits it too. */
   truncate(index: number): void {
     invariant(index > this.#start.index, `entry ${index} is purged (${this.#start.index}) and cannot be truncated`);
     for (
@@ -176,7 +168,7 @@ export class RaftLog {
       batch !== undefined && lastIndexOf(batch) >= index;
       batch = this.#batches.at(-1)
     ) {
-      // Entries before the start are no part of the log, so nothing is left of such a run.
+      // Entries before the log's start do not count, so a batch with only such entries left is removed entirely.
       if (Math.max(batch.first, this.first) < index) this.#truncateBatch(batch, index);
       else {
         this.#batches.pop();
@@ -187,18 +179,17 @@ export class RaftLog {
     this.#evictionCursor = Math.min(this.#evictionCursor, this.#batches.length);
   }
 
-  /** All runs with entries behind `index`, and those of them that have to be read from disk. */
+  /** Returns the entry batches that have entries after `index`, and the subset that must be read from disk. */
   batchesAfter(index: number): { readonly batches: EntryBatch[]; readonly missing: readonly EntryBatch[] } {
     const batches = this.#batches.filter((batch) => lastIndexOf(batch) > index);
     return { batches, missing: batches.filter(({ bytes }) => bytes === null) };
   }
 
-  /** Entries up to `index` are durable. */
   markDurable(index: number): void {
     this.#durable = Math.max(this.#durable, Math.min(index, this.last));
   }
 
-  /** Removes runs that end at or below `index`, as far as they are durable. */
+  /** Removes the durable entry batches that end at or before `index`. */
   compact(index: number): void {
     const limit = Math.min(index, this.#durable);
     let count = 0;
@@ -213,8 +204,8 @@ export class RaftLog {
   }
 
   /**
-   * Moves the start of the log to `start`, because a durable checkpoint has everything up to there. Entries behind it stay only if the log has that very entry:
-   * a log that differs there differs from there on, and one that ends before it has no later entries. Returns whether they stayed.
+   * Moves the log's start to that of a durable checkpoint. Later entries are kept only if the log has the entry `start`
+   * with the same term, because a log that differs there differs from there on. Returns true if they were kept.
    */
   moveStart(start: LogStart): boolean {
     const hasMatchingEntry = this.termAt(start.index) === start.term;
@@ -225,7 +216,7 @@ export class RaftLog {
     return hasMatchingEntry;
   }
 
-  /** Replaces the first run by one without entries before the start. The run must not have been handed to storage yet. */
+  /** Trims the entries before the log's start from the first batch, which must not have been passed to storage. */
   trimFirstBatch(): EntryBatch {
     const batch = this.#batches[0];
     invariant(
@@ -240,7 +231,7 @@ export class RaftLog {
     return sliced;
   }
 
-  /** The runs from index `from` on: at least one, otherwise at most `runs_max` runs and `bytes_max` bytes. */
+  /** Returns entry batches from index `from` on, within both limits. The first batch can exceed `bytes_max`. */
   slice(from: number, bytes_max: number, batches_max: number): LogSlice {
     const batches: Buffer[] = [];
     let bytes = 0;
@@ -261,10 +252,7 @@ export class RaftLog {
     return { batches, bytes, last: next - 1, missing: [] };
   }
 
-  /**
-   * Puts the bytes of `run`, read from disk, into memory. False when the run is no longer part of the log. @throws RunError when the bytes are not those of the
-   * run
-   */
+  /** Returns false if the entry batch has left the log. @throws EntryBatchError if `bytes` is another batch */
   load(batch: EntryBatch, bytes: Buffer): boolean {
     if (!this.contains(batch)) return false;
     const decoded = decodeEntryBatch(bytes);
@@ -287,12 +275,12 @@ export class RaftLog {
   }
 
   /**
-   * Drops the oldest bytes above the limits, from runs that are durable and end at or below `needed`: later ones will be applied soon. While nothing is
-   * applied, `needed` is Infinity, and entries are read back later. `cache_bytes_max`: a lower limit for this call.
+   * Evicts the oldest durable entry batches while memory exceeds its limits. Batches that end after `evictUpTo` stay,
+   * because they will be applied soon. While applying is paused, `evictUpTo` is Infinity.
    */
   evict(evictUpTo: number, cache_bytes_max = this.#cache_bytes_max): void {
     const limit = Math.min(evictUpTo, this.#durable);
-    // Runs that were read back are worth no more than appended ones, and must not displace them.
+    // Reloaded entry batches have their own memory limit, so that they cannot displace appended batches.
     for (const batch of this.#reloaded) {
       if (this.#reloadedBytes <= this.#reloaded_bytes_max) break;
       if (lastIndexOf(batch) > limit) continue;
@@ -310,7 +298,7 @@ export class RaftLog {
     }
   }
 
-  // Keeps the entries of `run` before `index`, in the same object: if the run is being saved, it still gets its place.
+  // Truncates the entry batch in place, so that a pending disk write still sets its location.
   #truncateBatch(batch: EntryBatch, index: number): void {
     if (batch.bytes === null) {
       batch.count = index - batch.first;
@@ -324,8 +312,8 @@ export class RaftLog {
     batch.bytes = sliced.bytes;
   }
 
-  // Where a log begins when there is a checkpoint. The term before a first run that reaches back behind the checkpoint is not known: only the end of that run
-  // can serve as the start.
+  // Chooses the log's start. If the first entry batch ends at or before the checkpoint, the term that precedes it is
+  // unknown, so the log can only start at the end of that batch.
   #chooseStart(checkpoint: LogStart): LogStart {
     const [batch] = this.#batches;
     if (batch?.first === 1) return INITIAL_LOG_START;
@@ -334,20 +322,17 @@ export class RaftLog {
     return { index: lastIndexOf(batch), term: batch.term };
   }
 
-  // Removes the oldest runs from the log.
   #removeOldest(count: number): void {
     for (const batch of this.#batches.splice(0, count)) this.#subtractBytes(batch);
     this.#evictionCursor = Math.max(0, this.#evictionCursor - count);
   }
 
-  // Subtracts a run that leaves memory from the counts.
   #subtractBytes(batch: EntryBatch): void {
     if (batch.bytes === null) return;
     if (this.#reloaded.delete(batch)) this.#reloadedBytes -= batch.size;
     else this.#appendedBytes -= batch.size;
   }
 
-  // The runs from a position on that are not in memory, up to the first that is.
   #unloadedBatches(from: number, bytes_max: number): EntryBatch[] {
     const missing: EntryBatch[] = [];
     let bytes = 0;
@@ -360,10 +345,10 @@ export class RaftLog {
     return missing;
   }
 
-  // Position of the run that holds `index`, which must not be before the log.
+  // Returns the array position of the entry batch that contains `index`, which must not precede the log.
   #positionOf(index: number): number {
     let high = Math.max(0, this.#batches.length - 1);
-    // Nearly always it is one of the last, and a search of all would fetch a dozen others from memory.
+    // Search backwards first: the entry is nearly always recent, and a full binary search would touch a dozen batches.
     let low = high;
     for (let step = 1; low > 0 && (this.#batches[low] as EntryBatch).first > index; step *= 2) {
       high = low - 1;

@@ -1,11 +1,11 @@
 /**
- * How the members of a group change (thesis 4). Its leader is told which members the group is to get, and goes there by itself, one configuration after the
- * other. Each has to be committed before the next:
+ * Membership changes (thesis 4). The leader is given the target members and moves the Raft group there one
+ * configuration at a time. Each configuration must be committed before the next:
  *
- * 1. New members join as learners, and are caught up.
- * 2. Old and new voters decide together: joint consensus.
- * 3. The new voters decide alone. Every leader takes this step, even one that was told nothing: so no change stops half-way. A leader that is not among the new
- *    voters transfers leadership first (thesis 4.2.2), so no group is ever led by a node outside of it.
+ * 1. New members join as learners and catch up.
+ * 2. Old and new voters decide together (joint consensus).
+ * 3. The new voters decide alone. Every leader takes this step, even without a target, so no change stops halfway. A
+ *    leader that is not a new voter first transfers leadership (thesis 4.2.2), so a non-member never leads.
  */
 import { encodeConfiguration } from './configuration.js';
 import { beginTransfer, bestTransferTarget } from './leadership.js';
@@ -15,10 +15,10 @@ import { appendAsLeader, replicateAll, sendProbe } from './replication.js';
 import { activeConfiguration, configurationOf, type RaftState } from './state.js';
 import { CONFIGURATION_ENTRY, type Configuration, type Members, type NodeId, type VoteRequest } from './types.js';
 
-/** Election timeouts between two attempts of a leaving leader to transfer leadership: clients wait during each attempt. */
+/** Election timeouts between a leaving leader's attempts to transfer leadership. Each attempt delays clients. */
 const LEAVE_RETRY_TIMEOUTS = 5;
 
-/** Sets the members that the group is to get; null: those that it has. A target without voters is ignored. */
+/** Sets the members that the group should move to; null keeps the current ones. Ignores a target without voters. */
 export function setTargetMembers(s: RaftState, target: Members | null): void {
   if (s.membership === null) return;
   const voters = [...new Set(target?.voters)];
@@ -27,14 +27,14 @@ export function setTargetMembers(s: RaftState, target: Members | null): void {
   advanceMembership(s);
 }
 
-/** Takes the next step if it is time for it. Called after every event that may make it so. */
+/** Takes the next step of a membership change if it is due. Called after every event that could enable one. */
 export function advanceMembership(s: RaftState): void {
   const { membership } = s;
   if (membership === null || s.transfer !== null) return;
   const { index, configuration } = activeConfiguration(s);
   const isJoint = configuration.outgoing.length > 0;
-  // Only when an entry of its own term is committed does a leader know that the last change is complete, and that no later one was. In changes of one member at
-  // a time, leaders that did not wait for this made two majorities possible that have no member in common (errata of the thesis).
+  // Only after committing an entry of its own term does a leader know that the last change is complete and no later one
+  // was committed. Without this wait, single-member changes allowed two disjoint majorities (thesis errata).
   if ((membership.target === null && !isJoint) || s.commit < Math.max(index, s.termStart)) return;
   if (isJoint && !configuration.voters.includes(s.self)) {
     if (s.now >= membership.nextTransferAt && beginTransfer(s, bestTransferTarget(s)))
@@ -50,8 +50,8 @@ export function advanceMembership(s: RaftState): void {
 }
 
 /**
- * The configuration that follows `now` on the way to `target`; null when the target is reached, or its voters are not `ready`. A voter that is to become a
- * learner leaves first and then joins again: it must not learn that it loses its vote before that is certain (replication.ts).
+ * Returns the next configuration towards `target`, or null if it is reached or its voters are not ready. A voter that
+ * is demoted to learner leaves and rejoins, because it must not learn of the demotion before the commit.
  */
 export function nextConfiguration(
   current: Configuration,
@@ -69,8 +69,8 @@ export function nextConfiguration(
 }
 
 /**
- * A node without a vote asks for votes: it was away when it was removed. It is sent the log up to its removal, and then stops asking. If its term is later than
- * the leader's, it is ignored, because its answer would end this leadership (thesis 4.2.3).
+ * If a node that was removed while offline requests a vote, sends it the log up to its removal, so that it stops
+ * campaigning. Ignores a node with a later term, whose reply would depose the leader (thesis 4.2.3).
  */
 export function informRemovedNode(s: RaftState, from: NodeId, { term, pre }: VoteRequest): void {
   if (s.role !== 'leader' || s.progress.has(from) || !s.connectedPeers.has(from) || term > s.term + (pre ? 1 : 0))
@@ -82,8 +82,9 @@ export function informRemovedNode(s: RaftState, from: NodeId, { term, pre }: Vot
 }
 
 /**
- * New voters are caught up in rounds (thesis 4.2.1). They are ready when, within an election timeout, they have reached the end that the log had when the round
- * began, and have answered since. A majority of all voters of the target must be ready too: voters that stay may be down, and no change may stop the group.
+ * New voters catch up in rounds (thesis 4.2.1). They are ready if, within an election timeout, they have responded and
+ * reached the index at which the log ended when the round began. A majority of all target voters must be ready too,
+ * because remaining voters may be down and a change must not stall the group.
  */
 function areCaughtUp(s: RaftState, voters: readonly NodeId[]): boolean {
   const { membership } = s;

@@ -1,6 +1,7 @@
 /**
- * Heartbeats for all groups of a node: in each numbered round, every peer gets one heartbeat for all groups that this node leads. The answer names the groups
- * in which the peer does not follow, so that quorum checks and reads count a peer only where it follows (coalesced heartbeats).
+ * Coalesced heartbeats for all Raft groups of a node. In each numbered round, every peer gets one heartbeat for all
+ * groups that this node leads. The reply lists the groups in which the peer does not follow this node, so that quorum
+ * checks and reads count the peer only where it follows.
  */
 import type { RaftGroup } from './group.js';
 import type {
@@ -13,12 +14,12 @@ import type {
   RaftSettings,
 } from './types.js';
 
-/** The times of rounds are noted this often in an election timeout, and kept for two timeouts, however many rounds there are. */
+/** Send times of heartbeat rounds are sampled at most this often per election timeout, and kept for two timeouts. */
 const SAMPLES_PER_TIMEOUT = 64;
 const ROUND_SAMPLES_MAX = 2 * SAMPLES_PER_TIMEOUT;
 /**
- * The interval between rounds while nothing new is committed, as a share of an election timeout, unless `heartbeat_ms` is longer: long enough to cost little,
- * and short enough for a transfer target to be known (leadership.ts).
+ * Heartbeat interval while nothing new is committed, as a fraction of the election timeout (at least `heartbeat_ms`).
+ * It is long enough to be cheap, and short enough that voters stay eligible as transfer targets.
  */
 const IDLE_HEARTBEAT_FRACTION = 1 / 4;
 
@@ -31,24 +32,20 @@ export class MultiRaft {
   readonly #self: NodeId;
   readonly #settings: RaftSettings;
   readonly #groups = new Map<GroupId, RaftGroup>();
-  /** Peers whose link is up, and the election timeout of each, ms. */
+  /** The election timeout of each connected peer, in ms. */
   readonly #peers = new Map<NodeId, number>();
   #round = 0;
-  /** When the last round was sent, and when the next one is due, monotonic ms. */
   #lastHeartbeatAt = Number.NEGATIVE_INFINITY;
   #nextHeartbeatAt = Number.POSITIVE_INFINITY;
-  /** The groups that this node leads, and the commit index of each when it was last looked at. */
+  /** The Raft groups that this node leads, each with its commit index at the last check. */
   readonly #ledGroups = new Map<RaftGroup, number>();
-  /** The groups that may have entries on their way. */
   readonly #sendingGroups = new Set<RaftGroup>();
-  /** True when a commit index has risen, or a leadership has changed, since the last round. */
+  /** True if a commit index or a leadership has changed since the last heartbeat round. */
   #hasChanges = false;
-  /** When some of the rounds were sent, oldest first. */
   readonly #roundSamples: RoundSample[] = [];
   readonly #messages: OutgoingMessage[] = [];
-  /** The member that answered a round last; '' before the first answer. */
+  /** The member that most recently answered a heartbeat, or '' before the first reply. */
   lastResponder: NodeId = '';
-  /** How long the last round took to each member and back, ms. */
   readonly #roundTrips_ms = new Map<NodeId, number>();
 
   constructor(self: NodeId, settings: RaftSettings) {
@@ -68,12 +65,15 @@ export class MultiRaft {
     this.#groups.set(group.id, group);
   }
 
-  /** Number of the next round: its answers confirm a read that arrives now. */
+  /** Number of the next heartbeat round. Its replies confirm a read that arrives now. */
   get nextRound(): number {
     return this.#round + 1;
   }
 
-  /** Bytes of entries that all groups have on their way to a peer. A group asks this before it sends any, and only those that have asked are looked at. */
+  /**
+   * Returns the bytes of entries that all Raft groups have in flight to a peer. Each group calls this before it sends,
+   * so only the groups that have called it need to be counted.
+   */
   bytesInFlightTo(peer: NodeId, sender?: RaftGroup): number {
     let bytes = 0;
     for (const group of this.#sendingGroups) {
@@ -84,12 +84,12 @@ export class MultiRaft {
     return bytes;
   }
 
-  /** How long a message to a peer and its answer take together, ms, by the last heartbeat; 0 while nobody knows. */
+  /** Returns the round-trip time of the last heartbeat to a peer in ms, or 0 if it is unknown. */
   roundTripTo(peer: NodeId): number {
     return this.#roundTrips_ms.get(peer) ?? 0;
   }
 
-  /** `election_ms`: the election timeout of the peer, if it has told that. */
+  /** `election_ms` is the peer's election timeout, if the peer has announced it. */
   onConnected(peer: NodeId, now: number, election_ms = Number.POSITIVE_INFINITY): void {
     this.#peers.set(peer, election_ms);
     for (const group of this.#groups.values()) group.onConnected(peer, now);
@@ -100,7 +100,7 @@ export class MultiRaft {
     for (const group of this.#groups.values()) group.onDisconnected(peer, now);
   }
 
-  /** A message from another node's core. @throws RunError on a malformed run. */
+  /** Handles a Raft message from a peer. @throws EntryBatchError if an entry batch is malformed */
   receive(from: NodeId, message: PeerMessage, now: number): void {
     if (message.kind === 'heartbeat') this.#onHeartbeat(from, message, now);
     else if (message.kind === 'heartbeat_reply') this.#onHeartbeatReply(from, message, now);
@@ -108,8 +108,8 @@ export class MultiRaft {
   }
 
   /**
-   * Sends a round when one is due or reads wait for it. Called at the end of each turn, so there is at most one round a turn. `some`: the groups that had an
-   * event since the last call.
+   * Sends a heartbeat round if one is due or reads are waiting for one. Called once at the end of each loop iteration,
+   * with the groups that have had an event since the last call.
    */
   sendHeartbeatsIfDue(now: number, dirtyGroups: Iterable<RaftGroup> = this.#groups.values()): void {
     const { heartbeat_ms, election_ms } = this.#settings;
@@ -146,31 +146,27 @@ export class MultiRaft {
     }
   }
 
-  /** Monotonic time at which `beat` is due. */
   get nextHeartbeatAt(): number {
     return this.#nextHeartbeatAt;
   }
 
-  /** Monotonic time at which a group's `tick` is due. */
+  /** The earliest monotonic time at which any group's `tick` is due. */
   get nextTickAt(): number {
     let earliest = Number.POSITIVE_INFINITY;
     for (const group of this.#groups.values()) earliest = Math.min(earliest, group.deadline());
     return earliest;
   }
 
-  /** Calls `tick` of every group whose deadline has passed. */
   tick(now: number): void {
     for (const group of this.#groups.values()) if (now >= group.deadline()) group.tick(now);
   }
 
-  /** Heartbeats and their answers since the last call. */
   takeMessages(): OutgoingMessage[] {
     return this.#messages.splice(0);
   }
 
   #onHeartbeat(from: NodeId, message: Heartbeat, now: number): void {
-    // When more than half of the time to the next round has passed, send that round together with the answer: so nodes at rest wake at the same time, and less
-    // often.
+    // Past half the heartbeat interval, send the next round with this reply, so that idle nodes wake together.
     if (now - this.#lastHeartbeatAt >= this.#nextHeartbeatAt - now) this.#nextHeartbeatAt = now;
     const strays: [GroupId, number][] = [];
     for (const [id, term, commit, time] of message.groups) {
@@ -185,7 +181,7 @@ export class MultiRaft {
     if (round > this.#round) return;
     const sentAt = this.#sendTimeOf(round);
     this.lastResponder = from;
-    // The notes leave rounds out, and of the last one it is known exactly.
+    // The sampled send times are approximate, but that of the latest heartbeat round is exact.
     const departedAt = round === this.#round ? this.#lastHeartbeatAt : sentAt;
     if (departedAt > Number.NEGATIVE_INFINITY) this.#roundTrips_ms.set(from, now - departedAt);
     const peerTerms = new Map(strays);
@@ -193,7 +189,7 @@ export class MultiRaft {
       if (group.isLeader) group.onHeartbeatReply(from, round, sentAt, peerTerms.get(group.id) ?? null, now);
   }
 
-  /** The longest interval between rounds that no peer takes for silence: some may have shorter election timeouts than this node. */
+  /** The longest heartbeat interval that is safe for peers whose election timeout is shorter than this node's. */
   #intervalLimit_ms(): number {
     const shortest = Math.min(...this.#peers.values());
     return shortest < this.#settings.election_ms ? shortest * IDLE_HEARTBEAT_FRACTION : Number.POSITIVE_INFINITY;
@@ -206,7 +202,7 @@ export class MultiRaft {
     if (this.#roundSamples.length > ROUND_SAMPLES_MAX) this.#roundSamples.shift();
   }
 
-  // When a round was sent, or a little before. -Infinity for a round from before the notes: it proves no contact.
+  // Returns a lower bound for a round's send time. A round older than all samples gives -Infinity (no contact).
   #sendTimeOf(round: number): number {
     return this.#roundSamples.findLast((sample) => sample.round <= round)?.sentAt ?? Number.NEGATIVE_INFINITY;
   }

@@ -1,62 +1,57 @@
-/** What a leader knows about one other member: how far the member's log agrees with its own, and which appends are on their way. */
+/** A leader's record of one follower: how far the follower's log matches, and which appends are in flight. */
 import { IndexTimeline } from './steps.js';
 
 interface InFlightAppend {
   readonly last: number;
   readonly bytes: number;
-  /** When the entries were first sent, monotonic ms. */
+  /** When the entries were first sent, in monotonic ms. */
   readonly sentAt: number;
 }
 
-/** For this long, the last acknowledgement counts as a sign of how slow the disk of a member is, ms. */
+/** How long the latency of a member's last acknowledgement remains a valid estimate of its disk's speed. */
 const ACK_LATENCY_TTL_MS = 2000;
 
 /**
- * Probe: it is not known where the logs part; one append at a time. Replicate: they agree up to `match`; appends are sent without waiting, within limits on
- * their number and bytes. Snapshot: the member needs purged entries, so it is sent a snapshot and nothing else. (etcd-io/raft, tracker.)
+ * A follower's replication state, as in the tracker of etcd-io/raft. `probe`: the match index is unknown, so one append
+ * is sent at a time. `replicate`: appends are pipelined, within limits on their number and bytes. `snapshot`: the
+ * follower needs compacted entries, and is sent only a snapshot.
  */
 export class FollowerProgress {
   state: 'probe' | 'replicate' | 'snapshot' = 'probe';
-  /** Highest index that is known to be durable on the member and equal to the leader's log. Invariant: match < next. */
+  /** Highest index known to be durable on the member and to match the leader's log. Invariant: match < next. */
   match = 0;
-  /** Next index to send. */
   next: number;
-  /** The first heartbeat round of this leadership that was sent to the member, 0 before: answers to earlier rounds prove nothing. */
+  /** The first heartbeat round that this leader sent to the member, or 0. Replies to earlier rounds are ignored. */
   firstRound = 0;
-  /** Highest heartbeat round that the member answered while following this leader's term. */
+  /** Highest heartbeat round that the member answered as a follower in this leader's term. */
   round = 0;
-  /** When the heartbeat that the member answered last was sent: the member has certainly heard this leader since. */
+  /** Send time of the last heartbeat that the member answered, which is a lower bound for its last contact. */
   contactAt: number;
-  /** When the wait for the next answer began, monotonic ms. */
+  /** When the leader began to wait for the member's next append reply, in monotonic ms. */
   waitingSince = 0;
-  /** When the last append left for the member, monotonic ms. */
   lastAppendAt = Number.NEGATIVE_INFINITY;
-  /** Until when new entries are kept back, because others make a majority (thrift.ts); null while they are not. */
+  /** Until when thrifty replication withholds new entries from the member, or null if it does not. */
   deferredUntil: number | null = null;
-  /** Bytes of these entries. */
   deferredBytes = 0;
-  /** True when the leader counted on the member for its last proposal. */
+  /** True if the leader relied on the member for the majority of its last proposal. */
   isInThriftyQuorum = true;
-  /** True while the next entries for the member are being read from disk. */
+  /** True while the member's next entries are being read from disk. */
   isLoading = false;
-  /** True while a link to the member is up. */
   isConnected: boolean;
-  /** In state `snapshot`: true while a snapshot is on its way, false after it has failed. */
+  /** In state `snapshot`, true while the snapshot is being sent, and false after sending has failed. */
   isSendingSnapshot = false;
-  /** True when the member's last answer said that it has no vote, and that entries which it acknowledged earlier may be lost. */
+  /** True if the member's last reply reported a repair: it cannot vote, and may have lost acknowledged entries. */
   isRepairing = false;
-  /** True when the configuration in force does not have the member, but the member does not know that yet. Once it does, the leader forgets it. */
+  /** True if the member was removed but has not learned of it yet. Once it has, the leader stops tracking it. */
   isLeaving = false;
-  /** How long the member took for its last acknowledgement, ms. */
   ackLatency_ms = 0;
-  /** How often entries were sent again since the last answer. */
   resendCount = 0;
-  /** When entries first left for the member, and when it answered that it has them. */
+  /** When each log index was first sent to the member, and when the member acknowledged it. */
   readonly sendTimes = new IndexTimeline();
   readonly ackTimes = new IndexTimeline();
   #inFlight: InFlightAppend[] = [];
   #bytesInFlight = 0;
-  /** Since when the member has owed an answer to entries that have to be sent again. */
+  /** Original send time of the oldest unacknowledged append that must be resent. */
   #unackedSince = Number.POSITIVE_INFINITY;
 
   constructor(next: number, now: number, connected: boolean) {
@@ -65,7 +60,6 @@ export class FollowerProgress {
     this.isConnected = connected;
   }
 
-  /** True when an append with entries may be sent now. */
   canSend(appends_max: number, bytes_max: number): boolean {
     if (!this.isConnected || this.isLoading || this.state === 'snapshot') return false;
     if (this.state === 'probe') return this.#inFlight.length === 0;
@@ -73,8 +67,8 @@ export class FollowerProgress {
   }
 
   /**
-   * How long the member takes to make entries durable, as far as known, ms. In a quiet group the last duration soon says nothing: a disk that was slow once may
-   * be quick by now, and nothing new arrives that could show it.
+   * Estimates how long the member takes to persist entries, in ms. In an idle group the last measurement expires,
+   * because a slow disk may have recovered and no new append would show it.
    */
   estimateLatency(now: number): number {
     const [append] = this.#inFlight;
@@ -86,17 +80,15 @@ export class FollowerProgress {
     return this.#inFlight.length;
   }
 
-  /** Bytes of entries on their way to the member. */
   get bytesInFlight(): number {
     return this.#bytesInFlight;
   }
 
-  /** Where to start again when messages may be lost: behind the last entry that is known to agree, or where the last probe was. */
+  /** The index to resend from after possible message loss: after `match`, or at the last probe if that is 0. */
   get resendIndex(): number {
     return this.match === 0 ? this.next : this.match + 1;
   }
 
-  /** An append was sent whose last entry is `last`. */
   onSent(last: number, bytes: number, now: number): void {
     if (this.#inFlight.length === 0) this.waitingSince = now;
     this.lastAppendAt = now;
@@ -106,7 +98,7 @@ export class FollowerProgress {
     if (this.state === 'replicate') this.next = last + 1;
   }
 
-  /** Entries up to `match` are durable on the member. Returns true when that is news. */
+  /** Records that the entries up to `match` are durable on the member. Returns true if the match index advanced. */
   onAcknowledged(match: number, now: number): boolean {
     for (let append = this.#inFlight[0]; append !== undefined && append.last <= match; append = this.#inFlight[0]) {
       this.#inFlight.shift();
@@ -116,9 +108,9 @@ export class FollowerProgress {
     this.#unackedSince = Number.POSITIVE_INFINITY;
     this.resendCount = 0;
     this.waitingSince = now;
-    // A late answer from before a snapshot changes nothing, unless it makes the snapshot unnecessary.
+    // A late acknowledgement from before a snapshot changes nothing, unless it makes the snapshot unnecessary.
     if (this.state !== 'snapshot' || match >= this.next - 1) {
-      // The append was not rejected, so the logs agree up to what was sent, even if not all of it is durable yet.
+      // The append was accepted, so the logs match up to what was sent, even if some of it is not durable yet.
       this.state = 'replicate';
       this.next = Math.max(this.next, match + 1, (this.#inFlight.at(-1)?.last ?? 0) + 1);
     }
@@ -128,25 +120,25 @@ export class FollowerProgress {
     return true;
   }
 
-  /** True for a rejection that arrives late: the entry at `previous` has been acknowledged since, or the current probe is about another one. */
+  /** True if a rejection is outdated: entry `previous` was acknowledged since, or is not the one being probed. */
   isStaleRejection(previous: number): boolean {
     if (this.state === 'snapshot') return true;
     return previous <= this.match || (this.state === 'probe' && previous !== this.next - 1);
   }
 
-  /** The member has lost entries that it acknowledged: a probe has to find out anew where the logs part. */
+  /** Called if the member has lost acknowledged entries, so that a probe must find the match index again. */
   resetMatch(): void {
     this.match = 0;
   }
 
-  /** The member needs purged entries: a snapshot is on its way, and `next` is the first entry behind it that can be sent. */
+  /** Enters the `snapshot` state. `next` is the first entry that the leader can still send from its log. */
   becomeSnapshot(next: number): void {
     this.becomeProbe(next);
     this.state = 'snapshot';
     this.isSendingSnapshot = true;
   }
 
-  /** Starts again from `next`: after a rejection, a loss or a new connection. */
+  /** Restarts replication at `next`, after a rejection, message loss or a reconnect. */
   becomeProbe(next: number): void {
     this.state = 'probe';
     this.next = Math.max(next, this.match + 1);

@@ -1,10 +1,9 @@
-/** Majorities, simple and joint (thesis 4.3). Pure functions over a configuration. */
+/** Quorum calculations for simple and joint configurations (thesis 4.3), as pure functions. */
 import type { Configuration, NodeId } from './types.js';
 
-/** The state of an election. */
 export type ElectionResult = 'won' | 'lost' | 'open';
 
-/** Counts votes: true granted, false refused, undefined not answered. In a joint configuration, both halves have to be won. */
+/** Counts votes (true: granted, false: refused, undefined: pending). A joint configuration needs both majorities. */
 export function tallyVotes(configuration: Configuration, voteOf: (id: NodeId) => boolean | undefined): ElectionResult {
   const incoming = tallyVoterSet(configuration.voters, voteOf);
   const outgoing = tallyVoterSet(configuration.outgoing, voteOf);
@@ -12,27 +11,25 @@ export function tallyVotes(configuration: Configuration, voteOf: (id: NodeId) =>
   return incoming === 'won' && outgoing === 'won' ? 'won' : 'open';
 }
 
-/** The greatest value that a quorum has reached, given the value of each voter: for example the commit index, or a confirmed round. */
+/** Returns the highest value that a quorum of voters has reached, such as a log index or a heartbeat round. */
 export function quorumValue(configuration: Configuration, valueOf: (id: NodeId) => number): number {
   return Math.min(majorityValue(configuration.voters, valueOf), majorityValue(configuration.outgoing, valueOf));
 }
 
-/** True when the members for which `has` holds form a quorum. */
 export function isQuorum(configuration: Configuration, has: (id: NodeId) => boolean): boolean {
   return tallyVotes(configuration, has) === 'won';
 }
 
-/** True when `id` has a vote in either half. */
 export function isVoter(configuration: Configuration, id: NodeId): boolean {
   return configuration.voters.includes(id) || configuration.outgoing.includes(id);
 }
 
-/** All members, each once, in a fixed order. */
+/** Returns all voters and learners without duplicates, in a deterministic order. */
 export function allMembers(configuration: Configuration): NodeId[] {
   return [...new Set([...configuration.voters, ...configuration.outgoing, ...configuration.learners])];
 }
 
-// An empty half agrees with everything: so a simple configuration is a special case of a joint one.
+// An empty voter set always agrees, so a simple configuration is a special case of a joint one.
 function tallyVoterSet(voters: readonly NodeId[], voteOf: (id: NodeId) => boolean | undefined): ElectionResult {
   if (voters.length === 0) return 'won';
   const majority = (voters.length >> 1) + 1;
@@ -49,7 +46,7 @@ function tallyVoterSet(voters: readonly NodeId[], voteOf: (id: NodeId) => boolea
 
 function majorityValue(voters: readonly NodeId[], valueOf: (id: NodeId) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
-  // By insertion, the greatest first: this runs for every acknowledgement, and `sort` takes longer to begin than a few values take here.
+  // Insertion sort, descending. This runs for every acknowledgement, and `sort` is slower for so few values.
   const values: number[] = [];
   for (const id of voters) {
     const value = valueOf(id);
@@ -61,12 +58,13 @@ function majorityValue(voters: readonly NodeId[], valueOf: (id: NodeId) => numbe
   return values[voters.length >> 1] ?? 0;
 }
 
-/** Largest difference between clocks that agree, ms. */
+/** Maximum difference between two clocks that count as agreeing. */
 const CLOCK_SKEW_MS_MAX = 60_000;
 
 /**
- * The latest time that a quorum with agreeing clocks has reached; undefined when there is no such quorum. `clockOf` may not know all clocks. As long as only a
- * minority of clocks is wrong, the result is never later than the latest right one; and if all clocks are known, never earlier than the earliest right one.
+ * Returns the latest time that a quorum with agreeing clocks has reached, or undefined if there is no such quorum. Some
+ * clocks can be unknown. If only a minority of clocks is wrong, the result is never later than the latest correct
+ * clock. If in addition all clocks are known, it is never earlier than the earliest correct clock.
  */
 export function quorumTime(
   configuration: Configuration,

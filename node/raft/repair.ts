@@ -1,59 +1,64 @@
 /**
- * Repair: how a replica comes back whose disk has lost entries, its vote or everything, without making the group forget what was acknowledged.
+ * Repair: how a replica that has lost entries, its vote or its whole disk rejoins without the Raft group losing
+ * anything that was acknowledged.
  *
- * It passes three phases. *Asking*: it takes part in nothing until it knows the greatest term that the others are in. *Filling*: it follows, saves entries and
- * acknowledges them, but neither votes nor stands for election. *Full*: it holds everything again that it can have acknowledged, and waits for the node to
- * record that. This is safe as long as a majority of voters is undamaged, for three reasons:
+ * A repair has three phases. In `asking`, the replica is inactive until it knows the highest term of the other members.
+ * In `filling`, it follows, persists and acknowledges entries, but neither votes nor campaigns. In `full`, it again has
+ * every entry that it may have acknowledged, and waits for the node to persist that fact. This is safe while a majority
+ * of voters is intact, for three reasons:
  *
- * 1. Nobody relies on its old votes and acknowledgements for terms beyond the one that it enters. Whatever it promised went over links that were gone before it
- *    asked. A leader that was helped by its vote or its acknowledgement is in that term itself, or was elected by a majority that has an undamaged member in
- *    it. All others were asked, so the term that it enters is no lower. A candidacy of its own that nobody heard of ended with its process. In the term that it
- *    enters, it counts as having voted for itself, but makes no use of that vote. If it took part earlier, in a lower term, an old leader could commit entries
- *    with its help that a newer leader, elected with the forgotten vote, overrides: so nothing that it says counts until the term is known.
- * 2. Entries that were committed and are lost here are not lost to the group. Let m be the majority of n voters. An entry that was committed by m replicas, k
- *    of them under repair, is on m - k others, and a candidate needs m votes of the n - k that vote. Since (m - k) + m > n - k, some voter holds the entry and
- *    refuses every candidate without it. With three voters, one of them under repair, both others have to agree, and one of the two has the entry. With five
- *    voters and one under repair, three of four have to agree, and two of the four have it; with two under repair, all three others have to agree, and one of
- *    the three has it.
- * 3. A leader may still rely on an old `match` of this replica, and commit entries because of it. By 2, that does no harm while the replica has no vote: so it
- *    must not vote before the leader has given up that `match`. The leader sends its appends from behind the `match`. Either this replica holds that entry, and
- *    the `match` is true; or it rejects the append and says that it is under repair, and the leader gives up the `match` and looks for the end of this log
- *    anew. So the replica asks for a read index only when it has accepted an append. That index covers everything that was ever committed with its old
- *    acknowledgements to this leader. Since the index is given only after the leader's no-op is committed, it also covers what was committed with
- *    acknowledgements to earlier leaders (by 2, their committed entries are in this leader's log). Once the durable log is verified up to that index, and the
- *    term is durable too, the replica holds everything again that it ever promised.
+ * 1. No node relies on the replica's old votes or acknowledgements in a term later than the one that the replica
+ *    enters. They were sent over links that closed before it queried the terms. A leader that used one of them is in
+ *    that term itself, or was elected by a majority that includes an intact member. All other members were queried, so
+ *    the entered term is no lower. A candidacy of the replica that no peer saw ended with its process. In the entered
+ *    term, the replica counts as having voted for itself, but never uses that vote. If it participated earlier, in a
+ *    lower term, it could help an old leader commit entries that a newer leader, elected with the lost vote,
+ *    overwrites. It therefore stays inactive until the term is known.
+ * 2. Committed entries that the replica lost are not lost to the group. Let m be the majority of n voters. If m
+ *    replicas committed an entry and k of them are under repair, m - k others still have it, and a candidate needs m
+ *    votes from the n - k that vote. Since (m - k) + m > n - k, some voter has the entry and refuses every candidate
+ *    without it. With three voters and one under repair, both others must agree, and one has the entry. With five
+ *    voters and one under repair, three of four must agree, and two of the four have it. With two under repair, all
+ *    three others must agree, and one has it.
+ * 3. A leader may still commit entries based on the replica's old `match`. By 2, that is harmless while the replica
+ *    cannot vote, so it must not vote until the leader's `match` is correct. The leader appends after `match`. Either
+ *    the replica has that entry, so `match` is correct, or it rejects the append and reports its repair, so the leader
+ *    resets `match` and probes again. The replica therefore requests a read index only after it has accepted an append.
+ *    That index covers everything committed with its old acknowledgements to this leader. A read index is issued only
+ *    after the leader's no-op is committed, so it also covers what earlier leaders committed (by 2, those entries are
+ *    in this leader's log). Once the log is durable and verified up to that index, and the term is durable, the replica
+ *    again has everything that it ever acknowledged.
  *
- * Members may come and go meanwhile (membership.ts):
+ * The membership can change during a repair:
  *
- * - *All others* in 1 are those of the configuration in force. A replica that lost its log does not know them, so the node has to ask every node that may be a
- *   member. A node that has left the group need not answer: the members that decided its removal are in no lower term than it was.
- * - The majorities in 2 are those of one set of voters. An entry and a candidate that lacks it always have such a set in common, because a change goes through
- *   joint consensus, and no node gets a vote while it is under repair.
- * - A replica that is in no configuration is filled by nobody. It must stay without a vote until it is a member again and whole: it has lost what it knew of
- *   the change, so it could elect an old member that has not heard of the change either.
+ * - The other members in 1 are those of the active configuration. A replica that lost its log does not know them, so
+ *   the node must query every possible member. A node that has left the group need not respond, because the members
+ *   that committed its removal are in no lower term than it was.
+ * - The majorities in 2 belong to one set of voters. An entry and a candidate that lacks it always share such a set,
+ *   because changes use joint consensus and no node becomes a voter while it is under repair.
+ * - No leader resyncs a replica that is in no configuration. It must not vote until it is a member again and repaired:
+ *   it has lost its record of the change, so it could elect an old member that missed the change too.
  */
 import { isHardStateDurable } from './durability.js';
 import { becomeFollower, enterTerm, type RaftState, type RepairState, send } from './state.js';
 import { invariant, type ReadIndexReply } from './types.js';
 
-/** The state of a repair when it begins. */
 export function newRepair(): RepairState {
   return { phase: 'asking', requestTerm: 0, requestedAt: 0, target: Number.POSITIVE_INFINITY };
 }
 
-/** `term` is the greatest of all other members. Each was asked over a link that came up after this replica had started. */
 export function enterRepairTerm(s: RaftState, term: number): void {
   const { repair } = s;
   if (repair?.phase !== 'asking') return;
   becomeFollower(s, Math.max(term, s.term), '', '');
-  // Enter the term anew even when it is the present one: a vote in it may be lost, with only the older record left.
+  // Re-enter the term even if it is the current one, because the record of a vote in it may have been lost.
   enterTerm(s, s.term, s.self);
   repair.phase = 'filling';
 }
 
 /**
- * This replica has accepted an append of the present leader, so what that leader believes about its log is true from now on. Asks for the index that the repair
- * has to reach.
+ * Requests the log index that the repair must reach. Called after the replica has accepted an append from the current
+ * leader, because from then on that leader's view of its log is correct.
  */
 export function requestRepairTarget(s: RaftState): void {
   const { repair } = s;
@@ -63,14 +68,14 @@ export function requestRepairTarget(s: RaftState): void {
   sendTargetRequest(s, repair);
 }
 
-/** Called when the leader is heard: asks again if it has not answered for long, because a message may be lost. */
+/** On contact with the leader, repeats an overdue request for the repair target, which may have been lost. */
 export function retryRepairTarget(s: RaftState): void {
   const { repair } = s;
   if (repair?.phase !== 'filling' || repair.requestTerm !== s.term || repair.target < Number.POSITIVE_INFINITY) return;
   if (s.now - repair.requestedAt > s.settings.resend_ms) sendTargetRequest(s, repair);
 }
 
-/** Takes the answer to the question of a repair. False when the answer is for an ordinary read. */
+/** Handles the read index reply that sets the repair target. Returns false if the reply is for an ordinary read. */
 export function acceptRepairTarget(s: RaftState, { context, index, refused }: ReadIndexReply): boolean {
   const { repair } = s;
   if (repair === null || context !== repairContextOf(repair.requestTerm)) return false;
@@ -78,11 +83,11 @@ export function acceptRepairTarget(s: RaftState, { context, index, refused }: Re
   return true;
 }
 
-/** Ends the repair when the log has reached the target. Called after every event that makes entries durable or verified. */
+/** Completes the resync if the log has reached the target. Called whenever entries become durable or verified. */
 export function checkRepairComplete(s: RaftState): void {
   const { repair } = s;
   if (repair?.phase !== 'filling' || repair.requestTerm !== s.term) return;
-  // The next start will trust the term on disk, so it has to be durable first.
+  // After a restart the replica trusts the term on disk, so the term must be durable before the repair ends.
   if (s.durableTerm < s.term || !isHardStateDurable(s)) return;
   if (Math.min(s.log.durable, s.verified) < repair.target) return;
   repair.phase = 'full';
@@ -90,7 +95,7 @@ export function checkRepairComplete(s: RaftState): void {
   s.out.changed = true;
 }
 
-/** The node has recorded that the replica is whole: from now on it is like all others. */
+/** Restores the replica's vote. Call this once the node has persisted that the repair is complete. */
 export function endRepair(s: RaftState): void {
   invariant(s.repair?.phase === 'full', 'only a fully resynced replica can end its repair');
   s.repair = null;
@@ -102,7 +107,7 @@ function sendTargetRequest(s: RaftState, repair: RepairState): void {
   send(s, s.leader, { kind: 'read_index', group: s.group, term: s.term, context: repairContextOf(s.term) });
 }
 
-// One context for each term. Reads of this node count from 1, so their contexts never meet these.
+// One context per term, counting down from the maximum. Ordinary reads count up from 1, so they never collide.
 function repairContextOf(term: number): number {
   return Number.MAX_SAFE_INTEGER - term;
 }

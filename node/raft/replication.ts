@@ -1,4 +1,4 @@
-/** The leader's side of replication: paper 5.3 and 5.4.2, pipelined and batched. The leader saves its own log in parallel (thesis 10.2.1). */
+/** The leader's side of replication (Raft paper 5.3, 5.4.2). It writes its own log in parallel (thesis 10.2.1). */
 import { advanceCommit, appendBatch } from './entries.js';
 import type { FollowerProgress } from './progress.js';
 import { quorumValue } from './quorum.js';
@@ -6,15 +6,15 @@ import { type EntryBatch, encodeEntryBatch } from './run.js';
 import { activeConfiguration, becomeFollower, clusterTime, configurationOf, type RaftState, send } from './state.js';
 import { type AppendReply, CONFIGURATION_ENTRY, invariant, type NodeId, type Proposal } from './types.js';
 
-/** Each group may always fill one part in this many of the window of a link, whatever other groups have on their way. */
+/** Each Raft group is guaranteed one in this many shares of a link's window, regardless of other groups' traffic. */
 const LINK_WINDOW_SHARES = 64;
 /**
- * Most windows on their way over one link, with those small parts: half of what may wait on a connection. When they are used up, a member is looked at again
- * after `resend_ms`.
+ * Hard limit on the windows in flight on one link, including the guaranteed shares. It is half of what can be queued on
+ * a connection. If the limit is reached, the member is retried after `resend_ms`.
  */
 const LINK_WINDOWS_MAX = 4;
 
-/** Appends entries to the leader's own log, split into runs of limited size. Returns the index of the first entry. */
+/** Appends entries to the leader's log, split into entry batches of limited size. Returns the first entry's index. */
 export function appendAsLeader(s: RaftState, entries: readonly Proposal[]): number {
   const first = s.log.last + 1;
   const time = clusterTime(s);
@@ -30,8 +30,8 @@ export function appendAsLeader(s: RaftState, entries: readonly Proposal[]): numb
 }
 
 /**
- * Sends the entries that a follower lacks, as far as the windows allow. A voter that is being removed must not learn that before its removal is certain: until
- * then its log may be needed to elect a leader, and it would not stand for election (thesis 4.2.2, figure 4.6).
+ * Sends a follower its missing entries, within the flow control limits. A voter must not learn of its removal before
+ * the commit: it would stop campaigning while its log may be needed to elect a leader (thesis 4.2.2, figure 4.6).
  */
 export function replicate(s: RaftState, to: NodeId): void {
   const progress = s.progress.get(to);
@@ -60,8 +60,8 @@ export function replicate(s: RaftState, to: NodeId): void {
 }
 
 /**
- * All groups share the link to a member and its window; further entries are sent when some are acknowledged. Each group may always have a little on its way,
- * because without any answer it would never go on; but not so much that the link is closed as too slow.
+ * All Raft groups share one flow control window per link. Each group can exceed it slightly, because only an
+ * acknowledgement resumes its sending, but never by so much that the link is closed as too slow.
  */
 function hasLinkCapacity(s: RaftState, to: NodeId, progress: FollowerProgress): boolean {
   const window = s.settings.append_bytes_in_flight_max;
@@ -69,7 +69,7 @@ function hasLinkCapacity(s: RaftState, to: NodeId, progress: FollowerProgress): 
   return s.bytesInFlightTo(to) < LINK_WINDOWS_MAX * window;
 }
 
-/** A member needs its entries now, even if it was spared them. */
+/** Sends a member its entries immediately, including those that thrifty replication has deferred. */
 export function replicateNow(s: RaftState, to: NodeId): void {
   const progress = s.progress.get(to);
   if (progress === undefined) return;
@@ -77,12 +77,11 @@ export function replicateNow(s: RaftState, to: NodeId): void {
   replicate(s, to);
 }
 
-/** Sends all followers the entries that they lack. */
 export function replicateAll(s: RaftState): void {
   for (const id of s.progress.keys()) replicate(s, id);
 }
 
-/** A run has been read from disk: sends it to the followers that need it next. */
+/** Caches an entry batch that was read from disk, and resumes the followers that were waiting for a read. */
 export function onBatchLoaded(s: RaftState, batch: EntryBatch, bytes: Buffer): void {
   s.loadingBatches.delete(batch);
   s.log.load(batch, bytes);
@@ -94,8 +93,8 @@ export function onBatchLoaded(s: RaftState, batch: EntryBatch, bytes: Buffer): v
 }
 
 /**
- * Finds out where a follower's log agrees, with one append from `next` on, which may have no entries. If `next` is purged, it asks about the first entry that
- * is left: the follower may have got more from another leader, or a snapshot.
+ * Searches for a follower's match index with one append from `next` on, which can be empty. If `next` is compacted,
+ * probes at the log's first entry, because the follower may have advanced through another leader or a snapshot.
  */
 export function sendProbe(s: RaftState, to: NodeId, next: number): void {
   const progress = s.progress.get(to);
@@ -109,14 +108,14 @@ export function sendProbe(s: RaftState, to: NodeId, next: number): void {
   }
 }
 
-/** A follower has answered an append. Returns true when it has advanced. */
+/** Returns true if the follower's match index has advanced. */
 export function onAppendReply(s: RaftState, from: NodeId, reply: AppendReply): boolean {
   if (reply.term > s.term) {
     becomeFollower(s, reply.term, '', `${from} is in term ${reply.term}`);
     return false;
   }
   const progress = s.progress.get(from);
-  // An answer from an earlier term says nothing about the log of this leader.
+  // A reply from an earlier term does not refer to this leader's log.
   if (s.role !== 'leader' || reply.term !== s.term || progress === undefined) return false;
   progress.isRepairing = reply.repairing;
   if (reply.rejected) {
@@ -136,7 +135,7 @@ export function onAppendReply(s: RaftState, from: NodeId, reply: AppendReply): b
   return hasAdvanced;
 }
 
-/** A leader commits what a quorum has saved, once that includes an entry of its own term (paper figure 8). Its own log counts as far as it is durable. */
+/** Commits the highest index that is durable on a quorum, if its entry is of the current term (paper, figure 8). */
 export function commitQuorumIndex(s: RaftState): void {
   if (s.role !== 'leader') return;
   const index = quorumValue(configurationOf(s), (id) =>
@@ -146,14 +145,14 @@ export function commitQuorumIndex(s: RaftState): void {
     const wasChangePending = s.commit < activeConfiguration(s).index;
     advanceCommit(s, index);
     if (!wasChangePending || s.commit < activeConfiguration(s).index) return;
-    // Now the members that were removed may learn of it.
+    // The configuration is now committed, so removed members can learn of their removal.
     replicateAll(s);
     s.out.changed = true;
   }
 }
 
 function onRejection(s: RaftState, from: NodeId, progress: FollowerProgress, reply: AppendReply): void {
-  // A member under repair may reject entries that it once acknowledged (repair.ts): that acknowledgement must not count any more.
+  // A member under repair can reject entries that it once acknowledged, which invalidates its match index.
   if (reply.repairing && reply.match <= progress.match) progress.resetMatch();
   if (progress.isStaleRejection(reply.match)) return;
   const possibleMatch = s.log.lastPossibleMatch(Math.min(reply.hintIndex, reply.match), reply.hintTerm);
@@ -165,7 +164,7 @@ function onRejection(s: RaftState, from: NodeId, progress: FollowerProgress, rep
   }
 }
 
-// A run that several followers lack is read once.
+// Requests a disk read of an entry batch only once, even if several followers need the batch.
 function requestLoad(s: RaftState, batch: EntryBatch): void {
   if (s.loadingBatches.has(batch)) return;
   s.loadingBatches.add(batch);
@@ -189,7 +188,8 @@ function sendAppend(s: RaftState, to: NodeId, next: number, batches: Buffer[]): 
   });
 }
 
-// Where the run that begins at `from` ends. Its bytes are limited, unless it has a single entry. A configuration is always alone in its run.
+// Returns the end (exclusive) of the entry batch that begins at `from`. Only a single entry can exceed `bytes_max`. A
+// configuration is always alone in its batch.
 function findBatchEnd(entries: readonly Proposal[], from: number, bytes_max: number): number {
   let to = from + 1;
   if (entries[from]?.kind === CONFIGURATION_ENTRY) return to;

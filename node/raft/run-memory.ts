@@ -1,14 +1,15 @@
 /**
- * Memory for the runs that a log keeps. Node puts small buffers of all kinds into common pieces of 8 KB, and a piece is freed only when nothing in it is used:
- * so a run that is kept for minutes would keep its short-lived neighbours too. Runs therefore have pieces of their own. Each group has its own as well, since a
- * log gives up its oldest runs first: pieces with runs of several groups would stay until the slowest of them has gone.
+ * Allocates memory for the entry batches in a log. Node.js pools small buffers in 8 KB slabs and frees a slab only when
+ * all its buffers are unused, so a long-lived batch would pin its short-lived neighbours. Batches therefore have their
+ * own slabs. Slabs are also per Raft group, because each log frees its oldest batches first, and a shared slab would
+ * stay until the slowest group had freed it.
  */
 import type { GroupId } from './types.js';
 
 const SLAB_BYTES = 32 << 10;
-/** Longer runs have memory of their own. */
+/** An entry batch larger than this gets its own allocation instead of part of a slab. */
 const POOLED_BYTES_MAX = SLAB_BYTES / 4;
-/** More than a frame or a record has around a run. */
+/** Upper bound for the bytes that a network frame or log record adds to an entry batch. */
 const FRAMING_BYTES_MAX = 256;
 
 interface Slab {
@@ -16,15 +17,14 @@ interface Slab {
   used: number;
 }
 
-/** The piece of each group that is being filled. */
 const currentSlabs = new Map<GroupId, Slab>();
 
-/** True for a long run that came by itself: it keeps no neighbours, and a copy would only delay its sync. */
+/** True for a large entry batch that has its allocation to itself. Copying such a batch would only delay its sync. */
 export function hasOwnAllocation(batch: Buffer): boolean {
   return batch.length > POOLED_BYTES_MAX && batch.buffer.byteLength <= batch.length + FRAMING_BYTES_MAX;
 }
 
-/** Memory of that size for a run of that group, to be written once. */
+/** Returns uninitialized memory for one entry batch, to be written once. */
 export function allocateBatch(group: GroupId, bytes: number): Buffer {
   if (bytes > POOLED_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
   let slab = currentSlabs.get(group);

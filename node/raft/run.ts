@@ -1,60 +1,54 @@
 /**
- * A run: consecutive entries of one group and one term, encoded once by the leader. The same bytes are the record in every log and the body of append messages.
+ * An entry batch is a sequence of consecutive entries of one Raft group and term, encoded once by the leader. The same
+ * bytes are stored in every log and sent in append messages. Layout:
  *
- *   u8 format (1) · u8 length of group · group (latin1) · u48 term · u48 first index · u48 cluster time · u16 version of the entries ·
- *   u32 count · count x u32 entry length · the entries: u8 kind, payload
+ *   u8 format (1) · u8 length of group · group (latin1) · u48 term · u48 first index · u48 cluster time ·
+ *   u16 entry version · u32 count · count x u32 entry length · the entries, each u8 kind and payload
  */
 import { allocateBatch, hasOwnAllocation } from './run-memory.js';
 import type { GroupId, Proposal } from './types.js';
 
-/** A run whose bytes may be in memory (`bytes`), on disk (`place`), or both. Only the log that holds the run changes it. */
+/** An entry batch can be in memory (`bytes`), on disk (`location`) or both. Only the log that owns it changes it. */
 export interface EntryBatch {
   readonly group: GroupId;
   readonly term: number;
-  /** Index of the first entry. */
   readonly first: number;
-  /** Number of entries, at least one. Becomes less when the log is cut in the middle of the run. */
+  /** Number of entries, at least one. Decreases if the log is truncated inside the batch. */
   count: number;
-  /** Cluster time at which the leader made the run, ms. */
+  /** Cluster time at which the leader created the entry batch, in ms. */
   readonly time: number;
-  /** Length of the encoded run. If it was cut while not in memory, the length before the cut. */
+  /** Encoded length in bytes. It is not updated if the batch is truncated while it is not in memory. */
   size: number;
-  /** null when the run is not in memory. */
   bytes: Buffer | null;
-  /**
-   * Where storage has the run, in a form that only storage knows; null until it is durable. The record there may have more entries, if the run was cut since.
-   */
+  /** Opaque disk location, or null until durable. The record there has extra entries if the batch was truncated. */
   location: unknown;
 }
 
-/** Thrown for bytes that are no run. */
 export class EntryBatchError extends Error {
   override readonly name = 'EntryBatchError';
 }
 
 const BATCH_FORMAT = 1;
 /**
- * The newest version of entries that the state machines of this release understand. A run names the oldest version that has all of its entries: so a node that
- * does not know the version refuses the run, instead of applying it differently.
+ * The newest entry version that this release's state machines support. An entry batch states the lowest version that
+ * covers all its entries, so an older node rejects the batch instead of applying it differently.
  */
 export const ENTRIES_VERSION = 4;
 
-// Offsets from the end of the group's name.
+// Offsets of the header fields, relative to the end of the group name.
 const TERM_OFFSET = 0;
 const FIRST_OFFSET = 6;
 const TIME_OFFSET = 12;
 const VERSION_OFFSET = 18;
 const COUNT_OFFSET = 20;
 const LENGTHS_OFFSET = 24;
-/** Bytes of the smallest head. */
 const HEADER_BYTES_MIN = 2 + LENGTHS_OFFSET;
 
-/** Index of the last entry. */
 export function lastIndexOf(batch: EntryBatch): number {
   return batch.first + batch.count - 1;
 }
 
-/** Encodes entries as a run. There must be at least one. */
+/** `entries` must not be empty. */
 export function encodeEntryBatch(
   group: GroupId,
   term: number,
@@ -88,7 +82,7 @@ export function encodeEntryBatch(
   return { group, term, first, count, time, size, bytes, location: null };
 }
 
-/** Reads a run's head and checks its shape. The result refers to `bytes`. @throws RunError when they are no run */
+/** Decodes the header and validates the layout, without copying `bytes`. @throws EntryBatchError if malformed */
 export function decodeEntryBatch(bytes: Buffer): EntryBatch {
   if (bytes.length < HEADER_BYTES_MIN) throw new EntryBatchError('the entry batch is shorter than the minimum header');
   if (bytes[0] !== BATCH_FORMAT)
@@ -118,7 +112,7 @@ export function decodeEntryBatch(bytes: Buffer): EntryBatch {
   return { group, term, first, count, time, size: bytes.length, bytes, location: null };
 }
 
-/** Copies a run that is to be kept into memory for runs, unless it has memory of its own. */
+/** Copies an entry batch into long-lived slab memory, unless it already has its own allocation. */
 export function retainBatch(batch: EntryBatch): EntryBatch {
   const { bytes } = batch;
   if (bytes === null || hasOwnAllocation(bytes)) return batch;
@@ -127,7 +121,7 @@ export function retainBatch(batch: EntryBatch): EntryBatch {
   return { ...batch, bytes: copy };
 }
 
-/** Calls `visit` with each entry from index `from` to `to`: its kind byte and payload, as a view into the run. `version` is that of all entries of the run. */
+/** Visits the entries `from` to `to`, each as a view of its kind byte and payload, with the batch's version. */
 export function forEachEntry(
   bytes: Buffer,
   from: number,
@@ -149,14 +143,14 @@ export function forEachEntry(
   }
 }
 
-/** The first entry of a run: kind byte and payload. */
+/** Returns the kind byte and payload of the first entry in an encoded entry batch. */
 export function firstEntry(bytes: Buffer): Buffer {
   const fieldsAt = fixedFieldsOffset(bytes);
   const offset = fieldsAt + LENGTHS_OFFSET + 4 * bytes.readUInt32BE(fieldsAt + COUNT_OFFSET);
   return bytes.subarray(offset, offset + bytes.readUInt32BE(fieldsAt + LENGTHS_OFFSET));
 }
 
-/** The part of a run from index `from` to `to`, with bytes of its own; the run itself when that is all of it. The run has to be in memory. */
+/** Copies the entries `from` to `to` of an in-memory batch into a new one. Returns `batch` itself if that is all. */
 export function sliceBatch(batch: EntryBatch, from: number, to: number): EntryBatch {
   if (from === batch.first && to === lastIndexOf(batch)) return batch;
   const { bytes } = batch;
@@ -177,7 +171,6 @@ export function sliceBatch(batch: EntryBatch, from: number, to: number): EntryBa
   return { ...batch, first: from, count, size: sliced.length, bytes: sliced, location: null };
 }
 
-// Where the fixed fields begin.
 function fixedFieldsOffset(bytes: Buffer): number {
   return 2 + (bytes[1] ?? 0);
 }

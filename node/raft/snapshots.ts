@@ -1,32 +1,30 @@
 /**
- * How a log is replaced: entries are removed once a checkpoint holds them, and followers that still need them get a snapshot (thesis 5). The rows of a snapshot
- * travel outside of the core; this file only changes the logs.
+ * Log compaction and snapshot installation (thesis 5). A follower that needs compacted entries gets a snapshot. The
+ * snapshot's rows are transferred outside the consensus core, so this file changes only the log.
  */
 import { advanceCommit } from './entries.js';
 import { replicate, sendProbe } from './replication.js';
 import { adoptLeaderTime, configurationOf, onConfigurationChanged, type RaftState } from './state.js';
 import { type Configuration, invariant, type NodeId } from './types.js';
 
-/** Describes the state as of an entry. */
 export interface RaftCheckpoint {
-  /** The last applied entry, and its term. */
+  /** Index of the last applied entry. */
   readonly index: number;
   readonly term: number;
-  /** Cluster time of that entry, ms. */
+  /** Cluster time of the last applied entry, in ms. */
   readonly time: number;
-  /** The configuration in force at that entry, joint or not. */
+  /** The configuration that is active at the last applied entry. It can be joint. */
   readonly configuration: Configuration;
 }
 
-/** A checkpoint that came from another replica. */
 export interface RaftSnapshot extends RaftCheckpoint {
-  /** The term of the leader that sent the snapshot: every leader of that or a later term has all entries that the snapshot covers. */
+  /** The sending leader's term. Every leader of this or a later term has all entries that the snapshot covers. */
   readonly leaderTerm: number;
 }
 
-// --- everybody ----------------------------------------------------------------------------------------------------------------------
+// --- All replicas ---
 
-/** Removes entries up to `index`, in whole runs. `checkpoint` is the index of a flushed checkpoint. */
+/** Removes whole entry batches up to `index`. `checkpoint` is the index of a flushed checkpoint. */
 export function compactLog(s: RaftState, index: number, checkpoint: number): void {
   invariant(checkpoint <= s.applied, `checkpoint index ${checkpoint} exceeds applied index ${s.applied}`);
   invariant(
@@ -39,7 +37,7 @@ export function compactLog(s: RaftState, index: number, checkpoint: number): voi
   cancelObsoleteLoads(s);
 }
 
-/** The configuration in force at an entry that is not purged, for a checkpoint there. */
+/** The entry at `index` must not be compacted. */
 export function configurationAt(s: RaftState, index: number): Configuration {
   invariant(
     index >= s.log.start.index,
@@ -49,9 +47,9 @@ export function configurationAt(s: RaftState, index: number): Configuration {
   return active?.configuration ?? configurationOf(s);
 }
 
-// --- the leader ---------------------------------------------------------------------------------------------------------------------
+// --- Leader ---
 
-/** A follower has installed a snapshot as of `index`: it is sent the entries behind it. If more entries were purged meanwhile, the probe finds that out. */
+/** Resumes replication after a follower has installed a snapshot. The probe detects any further compaction. */
 export function onSnapshotSent(s: RaftState, to: NodeId, index: number): void {
   if (s.progress.get(to)?.state !== 'snapshot') return;
   invariant(
@@ -61,7 +59,7 @@ export function onSnapshotSent(s: RaftState, to: NodeId, index: number): void {
   sendProbe(s, to, index + 1);
 }
 
-/** A snapshot has failed. Another one begins when the follower has answered heartbeats for a while. */
+/** Records a failed snapshot. The leader retries once the follower has answered heartbeats for a while. */
 export function onSnapshotFailed(s: RaftState, to: NodeId): void {
   const progress = s.progress.get(to);
   if (progress?.state !== 'snapshot') return;
@@ -69,19 +67,20 @@ export function onSnapshotFailed(s: RaftState, to: NodeId): void {
   progress.waitingSince = s.now;
 }
 
-// --- the follower -------------------------------------------------------------------------------------------------------------------
+// --- Follower ---
 
 /**
- * Whether the rows of a snapshot may replace this replica's state. Asked when they are durable, before they are used. The leader's term has to be durable here:
- * otherwise, after a restart, the replica could listen to a deposed leader and put that leader's entries behind a state which that leader never had.
+ * True if a snapshot, whose rows are durable but not yet in use, can replace this replica's state. The sending leader's
+ * term must be durable here. Otherwise the replica could follow a deposed leader after a restart, and append that
+ * leader's entries to a state which that leader never had.
  */
 export function canInstallSnapshot(s: RaftState, index: number, leaderTerm: number): boolean {
   return index > s.commit && s.role !== 'leader' && s.repair?.phase !== 'asking' && s.durableTerm >= leaderTerm;
 }
 
 /**
- * Makes the state of a snapshot the one of this replica. False, and nothing has changed, when as much is applied already. While the rows were being committed,
- * entries up to there may have been committed too, or this replica elected: then the snapshot agrees with its log.
+ * Returns false, and changes nothing, if the replica has already applied as far as the snapshot. While the rows were
+ * being stored, the replica may have committed that far or been elected. The snapshot then matches its log.
  */
 export function installSnapshot(s: RaftState, snapshot: RaftSnapshot): boolean {
   const { index, term, time, configuration, leaderTerm } = snapshot;
@@ -97,13 +96,13 @@ export function installSnapshot(s: RaftState, snapshot: RaftSnapshot): boolean {
   );
   if (matchesLog) trimUnsavedToStart(s);
   else {
-    // A leader of this term has every entry that was committed before, so entries that it verified cannot be among those that are dropped.
+    // The current leader has all committed entries, so no entry that it verified can conflict with the snapshot.
     invariant(
       s.verified < index,
       `entry ${index} matches the leader's log (${s.verified}), but conflicts with the snapshot`,
     );
     s.unsaved = [];
-    // Running saves no longer prove what will be at those indexes.
+    // Pending writes contain discarded entries, so they must not make indexes after the snapshot durable.
     for (const write of s.pendingWrites) write.last = Math.min(write.last, index);
   }
   s.unsavedStart = { index, term };
@@ -122,19 +121,19 @@ export function installSnapshot(s: RaftState, snapshot: RaftSnapshot): boolean {
   return true;
 }
 
-// Entries that the snapshot covers must not be saved any more: they would come behind the record of the new start.
+// Entries that the snapshot covers must not be written, because they would follow the new start record on disk.
 function trimUnsavedToStart(s: RaftState): void {
   s.unsaved = s.unsaved.filter((batch) => s.log.contains(batch));
   const [firstBatch] = s.unsaved;
   if (firstBatch !== undefined && firstBatch.first < s.log.first) s.unsaved[0] = s.log.trimFirstBatch();
 }
 
-// Of the configurations up to the start, only the last one can ever be in force again.
+// Of the configurations up to the log's start, only the last can become active again.
 function pruneConfigurations(s: RaftState): void {
   while ((s.configurations[1]?.index ?? Number.POSITIVE_INFINITY) <= s.log.start.index) s.configurations.shift();
 }
 
-// Followers that waited for a removed run need a snapshot now.
+// Cancels disk reads of removed entry batches. Followers that were waiting for them now need a snapshot.
 function cancelObsoleteLoads(s: RaftState): void {
   for (const batch of s.loadingBatches) if (!s.log.contains(batch)) s.loadingBatches.delete(batch);
   for (const [id, progress] of s.progress) {

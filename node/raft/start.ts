@@ -1,4 +1,4 @@
-/** What a replica starts with, and its first state. */
+/** The options of a Raft replica, and the initial state that is built from them. */
 import { INITIAL_LOG_START, RaftLog } from './log.js';
 import { isQuorum } from './quorum.js';
 import { newRepair } from './repair.js';
@@ -21,38 +21,35 @@ import {
   type RaftSettings,
 } from './types.js';
 
-/** What a replica starts with. */
 export interface RaftGroupOptions {
   readonly group: GroupId;
   readonly self: NodeId;
-  /** The configuration before the first entry. If there is a checkpoint, its configuration is used instead. */
+  /** The configuration before the first log entry. Ignored if there is a checkpoint. */
   readonly configuration: Configuration;
   readonly settings: RaftSettings;
   readonly random: RandomSource;
-  /** Found on disk, like `runs`. */
   readonly hardState: HardState;
   readonly batches: readonly EntryBatch[];
-  /** The configurations in `runs`, in order. */
+  /** The configurations in `batches`, in log order. */
   readonly configurations: readonly IndexedConfiguration[];
-  /** The newest flushed checkpoint: everything up to it is applied. `runs` begin right behind it, or hold its entry. */
+  /** The newest flushed checkpoint. `batches` must contain its entry or begin right after it. */
   readonly checkpoint?: RaftCheckpoint | null;
-  /** In a group that has never had a leader, the member that may stand for election first: the others leave it time. Default: all may stand at once. */
+  /** The member that gets a head start in the group's first election. Default: none. */
   readonly firstCandidate?: NodeId;
-  /** The number of this group among all, the same on every node. Default 0. */
+  /** The Raft group's position among all groups, which must be the same on every node. Default: 0. */
   readonly groupNumber?: number;
-  /** True when data on disk was lost, in part or all of it (repair.ts). */
+  /** True if some or all of the replica's data on disk was lost. */
   readonly repairing?: boolean;
-  /** Bytes of entries on their way to a peer, of all groups that share the link. Default: there is no other group. */
+  /** Returns the bytes of entries that all groups have in flight to a peer. Default: always 0. */
   readonly bytesInFlightTo?: (to: NodeId) => number;
-  /** Called when the replica has had an event: its outbox has to be looked at. */
+  /** Called when the replica has had an event, so its outbox must be checked. */
   readonly onDirty?: () => void;
   readonly now: number;
 }
 
-/** Runs that were read back stay in memory up to the size of this many appends, because several followers may wait for the same ones. */
+/** Memory for reloaded entry batches, in maximum-size appends. Several followers may need the same batches. */
 const RELOADED_APPENDS_MAX = 8;
 
-/** The first state of a replica: a follower that knows of no leader. */
 export function createRaftState(options: RaftGroupOptions): RaftState {
   const { group, self, settings, random, hardState, checkpoint = null, repairing = false, now } = options;
   const { bytesInFlightTo = () => 0, firstCandidate = '', groupNumber = 0 } = options;
@@ -62,7 +59,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     RELOADED_APPENDS_MAX * settings.append_bytes_max,
     checkpoint ?? INITIAL_LOG_START,
   );
-  // On a damaged disk, the newest hard state may be lost.
+  // If the disk was corrupt, the newest hard state may be lost, so the log can have a later term.
   const term = repairing ? Math.max(hardState.term, log.lastTerm) : hardState.term;
   invariant(
     log.lastTerm <= term,
@@ -120,7 +117,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     isHardStateDirty: false,
     hardStateSequence: 0,
     durableTerm: hardState.term,
-    // The log on disk may be one that did not agree with the checkpoint: so a new start has to be saved before any entry.
+    // The log on disk may have conflicted with the checkpoint, so write a new start record before any entry.
     unsavedStart:
       checkpoint !== null && options.batches.length === 0 ? { index: checkpoint.index, term: checkpoint.term } : null,
     unsaved: [],
@@ -134,7 +131,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     out: { messages: [], reads: [], loads: [], snapshots: [], repaired: false, changed: true, stepDownReason: '' },
   };
   becomeFollower(s, s.term, '', '');
-  // A group of one member need not wait for silence.
+  // A sole voter campaigns immediately instead of waiting for the election timeout.
   if (isQuorum(configurationOf(s), (id) => id === self)) s.electionAt = now;
   return s;
 }

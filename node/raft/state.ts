@@ -1,4 +1,4 @@
-/** The state of one replica of one group, and the small changes that all parts of the core make to it. */
+/** The state of one Raft replica, and the basic transitions that the whole consensus core shares. */
 import type { LogStart, RaftLog } from './log.js';
 import type { FollowerProgress } from './progress.js';
 import { allMembers, isVoter } from './quorum.js';
@@ -17,92 +17,87 @@ import {
   type Role,
 } from './types.js';
 
-/** A source of random numbers that is passed in, so that runs can be repeated. */
+/** An injected source of random numbers, so that simulations are reproducible. */
 export interface RandomSource {
-  /** 0 to 2^32 - 1. */
   uint32(): number;
 }
 
 /**
- * The progress of a repair (repair.ts). Asking: the replica takes part in nothing. Filling: it follows without a vote. Full: it holds again everything that it
- * can have promised.
+ * Progress of a replica's resync after data loss. `asking`: it is inactive until it knows the highest term. `filling`:
+ * it follows without voting. `full`: it again has every entry that it may have acknowledged.
  */
 export interface RepairState {
   phase: 'asking' | 'filling' | 'full';
-  /** The term in which the leader was asked for a read index; 0: not yet. Only a question in the present term counts. */
+  /** The term in which `target` was requested from the leader, or 0. Only a request in the current term counts. */
   requestTerm: number;
-  /** When the leader was last asked. */
   requestedAt: number;
-  /** The log has to be durable and verified up to this index; Infinity until the leader has answered. */
+  /** The index up to which the log must be durable and verified. Infinity until the leader has replied. */
   target: number;
 }
 
-/** What is to be made durable together: the hard state first, then a new start of the log, then runs. */
+/** Changes to persist together, in this order: the hard state, a new log start, then entry batches. */
 export interface LogWrite {
   readonly sequence: number;
   readonly hardState: HardState | null;
-  /** The log begins anew behind this entry. Later entries on disk stay only if the log there has this very entry. */
+  /** The log's new start. Later entries on disk are kept only if the log on disk has this exact entry. */
   readonly start: LogStart | null;
   readonly batches: readonly EntryBatch[];
 }
 
-/** A save under way. `last` becomes less when entries of the save are cut from the log, because they may be overwritten on disk. */
+/** A disk write in progress. `last` decreases if its entries are truncated, as they may be overwritten on disk. */
 export interface PendingLogWrite {
   readonly sequence: number;
-  /** The term that is on disk after this save. */
+  /** The term that is durable once this write completes. */
   readonly term: number;
   last: number;
   readonly startedAt: number;
 }
 
-/** A message that may leave only when save `sequence` is durable, and only while the replica is still in `term`. */
+/** A message that is sent once disk write `sequence` is durable, provided the replica is still in `term`. */
 export interface HeldMessage {
   readonly sequence: number;
   readonly term: number;
   readonly outgoing: OutgoingMessage;
 }
 
-/** A read that waits until a quorum has confirmed this leader. */
 export interface UnconfirmedRead {
-  /** The node that asked; '' for this one. */
+  /** The requesting node, or '' for a local read. */
   readonly from: NodeId;
   readonly context: number;
-  /** The commit index when the read arrived; -1 until this leader has committed an entry in its term. */
+  /** The commit index when the read arrived, or -1 until the leader has committed an entry in its term. */
   index: number;
-  /** The heartbeat round whose answers confirm the read, because it is sent after the read arrived. */
+  /** The first heartbeat round sent after the read arrived. Replies to that round confirm the read. */
   readonly round: number;
-  /** A round is sent for its sake, if none is due. */
+  /** If true, the read triggers a heartbeat round instead of waiting for the next regular one. */
   readonly isUrgent: boolean;
 }
 
-/** The result of a read. When `refused`, ask again; otherwise apply entries up to `index`, then answer. */
+/** If `refused`, retry the read. Otherwise serve it after applying the entries up to `index`. */
 export interface ReadIndexResult {
   readonly context: number;
   readonly index: number;
   readonly refused: boolean;
 }
 
-/** A running transfer of leadership. */
 export interface LeadershipTransfer {
   readonly to: NodeId;
   readonly deadline: number;
-  /** True once TimeoutNow was sent: from then on, leadership alone proves nothing. */
+  /** Once TimeoutNow is sent, another leader can be elected at any moment, so this leader accepts no more reads. */
   isTimeoutNowSent: boolean;
 }
 
-/** What the core gives out. `take` empties it. */
 export interface RaftOutbox {
   messages: OutgoingMessage[];
   reads: ReadIndexResult[];
-  /** Runs to be read from disk for a follower. */
+  /** Entry batches that the node must read from disk. */
   loads: EntryBatch[];
-  /** Followers that need purged entries: each is to be sent a snapshot. */
+  /** Followers that must be sent a snapshot, because they need compacted entries. */
   snapshots: NodeId[];
-  /** A repair is complete: record that, then call `repairDone`. */
+  /** True if a repair is complete. The node must persist that fact and then call `endRepair`. */
   repaired: boolean;
-  /** True when the role, term, leader or configuration has changed, or the configuration has been committed. */
+  /** True if the role, term, leader or configuration has changed, or the configuration was committed. */
   changed: boolean;
-  /** Why this replica gave up leadership, for the event log. */
+  /** Why this replica stepped down as leader, for the event log. */
   stepDownReason: string;
 }
 
@@ -111,136 +106,129 @@ export interface IndexedConfiguration {
   readonly configuration: Configuration;
 }
 
-/** The state of a change of members, on a leader (membership.ts). */
 export interface MembershipChange {
-  /** The members that the group is to get; null when it has them, or no change is wanted. */
+  /** The members that the group should move to, or null if no change is pending. */
   target: Members | null;
-  /** New voters are caught up in rounds: `goal` is the end of the log when the round began, `since` the time of that. */
+  /** The index that new voters must reach in this catch-up round: the log's end when the round began. */
   catchUpIndex: number;
   roundStartedAt: number;
-  /** When a leader that is to leave the group may next try to transfer leadership. */
+  /** Earliest time at which a leader that is leaving the group can next try to transfer leadership. */
   nextTransferAt: number;
 }
 
-/** Fields in the order of the paper's figure 2, followed by additional ones. */
+/** The state of one replica. The fields of the Raft paper's figure 2 come first. */
 export interface RaftState {
   readonly group: GroupId;
   readonly self: NodeId;
   readonly settings: RaftSettings;
   readonly random: RandomSource;
-  /** The member that stands for election first in a group that has never had a leader, or ''. */
+  /** The member that gets a head start in the group's first election, or ''. */
   readonly firstCandidate: NodeId;
-  /** The number of this group among all: by it the groups of a lost leader get different successors. */
+  /** The group's position among all groups. It gives the groups of a failed leader different successors. */
   readonly groupNumber: number;
-  /** Bytes of entries that all groups of this node have on their way to a peer. */
+  /** Returns the bytes of entries that all groups of this node have in flight to a peer. */
   readonly bytesInFlightTo: (to: NodeId) => number;
   readonly log: RaftLog;
 
   term: number;
   vote: NodeId;
   commit: number;
-  /** Index of the last applied entry, as the node told it. Used only for invariants and memory. */
+  /** Index of the last applied entry, as reported by the node. Used only for invariants and memory management. */
   applied: number;
   /** Index of the newest checkpoint that is known to be flushed. */
   checkpointIndex: number;
 
   role: Role;
-  /** '' while unknown. */
+  /** The current leader, or '' if unknown. */
   leader: NodeId;
-  /** When entries came into this log, were durable here, and were committed by this leader. */
+  /** When each index was appended to this log, became durable here, and was committed by this leader. */
   readonly appendTimes: IndexTimeline;
   readonly durableTimes: IndexTimeline;
   readonly commitTimes: IndexTimeline;
-  /** Newest last. The last one is in force, committed or not (paper section 6). */
+  /** Oldest first. The last configuration is active, even if it is uncommitted (Raft paper, section 6). */
   readonly configurations: IndexedConfiguration[];
 
-  /** Monotonic ms of the current event. */
+  /** Time of the current event, in monotonic ms. */
   now: number;
-  /** Cluster time, ms. On a leader it advances by elapsed time; elsewhere it is the latest time heard in the term of the last entry. */
+  /** Cluster time in ms. A leader advances it. Other replicas take it from the leader of their last entry's term. */
   time: number;
-  /** The term in which `time` was heard. */
+  /** The term of the leader from which `time` was received. */
   timeTerm: number;
   timeUpdatedAt: number;
 
-  // Follower.
-  /** When to look for a new leader. Infinity on leaders. Replicas without a vote ignore it. */
+  // Follower state.
+  /** When the election timer fires. Infinity on a leader, and ignored by non-voters. */
   electionAt: number;
-  /** When the current leader was last heard: until `election_ms` later, no vote is given to others (thesis 4.2.3). */
+  /** Time of the last contact with the leader. Votes are refused for `election_ms` afterwards (thesis 4.2.3). */
   leaderContactAt: number;
-  /** Highest index up to which a leader of this term has verified this log. */
+  /** Highest index up to which this log is known to match the log of the current term's leader. */
   verified: number;
-  /** Highest commit index that it has heard of since its start, whether the entries are here or not; 0 until then. */
+  /** Highest commit index seen since startup, or 0. The local log may not have reached it yet. */
   knownCommit: number;
-  /** True while the leader waits for an acknowledgement of entries that are not durable yet. */
+  /** True while the leader is waiting for an acknowledgement of entries that are not durable yet. */
   ackOwed: boolean;
 
-  /** Contexts of reads that were passed on to the leader, with the time of the last attempt, oldest first. */
+  /** Maps the context of each read that was forwarded to the leader to its last send time, oldest first. */
   readonly forwardedReads: Map<number, number>;
 
-  // Candidate.
+  // Candidate state.
   readonly votes: Map<NodeId, boolean>;
-  /** Elections lost in a row: the next ones are spread over a longer time. */
+  /** Consecutive elections without a leader. The retry backoff grows with this count. */
   electionAttempts: number;
   isTransferTarget: boolean;
-  /** Peers whose link is up. */
   readonly connectedPeers: Set<NodeId>;
-  /** When peers last refused a pre-vote. A peer that keeps refusing hears a leader that this replica does not hear. */
+  /** When each peer last refused a pre-vote. Repeated refusals mean that only the peer can reach the leader. */
   readonly preVoteRefusedAt: Map<NodeId, number>;
-  /** When peers last asked for a pre-vote while this replica heard the leader: so those peers do not hear it. */
+  /** When each peer last requested a pre-vote while this replica was in contact with the leader. */
   readonly cutOffAt: Map<NodeId, number>;
 
-  // Leader.
+  // Leader state.
   readonly progress: Map<NodeId, FollowerProgress>;
-  /** Index of the no-op that began this leader's term. */
+  /** Index of the no-op entry that began this leader's term. */
   termStart: number;
   transfer: LeadershipTransfer | null;
-  /** null unless this replica leads. */
   membership: MembershipChange | null;
   uncommittedBytes: number;
-  /** When the last proposal came, and how many before it had followed each other within `thrift_ms`. */
+  /** Time of the last proposal. `proposalStreak` counts consecutive proposals less than `thrift_ms` apart. */
   proposedAt: number;
   proposalStreak: number;
   quorumCheckAt: number;
   reads: UnconfirmedRead[];
 
-  // Storage.
-  /** True when the hard state differs from that of the last save. */
+  // Storage state.
+  /** True if the term or vote has changed since the last disk write began. */
   isHardStateDirty: boolean;
-  /** Number of the save with the newest hard state. */
+  /** Sequence number of the disk write that contains the newest term and vote. */
   hardStateSequence: number;
-  /** The term on disk. */
   durableTerm: number;
-  /** The new start of the log, if it is not being saved yet. */
+  /** A new log start that has not been included in a disk write yet. */
   unsavedStart: LogStart | null;
   unsaved: EntryBatch[];
   writeSequence: number;
   durableSequence: number;
   readonly pendingWrites: PendingLogWrite[];
-  /** How long the last save took, ms. */
   lastWrite_ms: number;
-  /** By receiver and kind: only the newest message of each kind counts. */
+  /** Keyed by recipient and message kind, because only the newest message of each kind matters. */
   readonly heldMessages: Map<string, HeldMessage>;
-  /** Runs that are being read from disk for followers. */
   readonly loadingBatches: Set<EntryBatch>;
-  /** null when the replica is whole. */
+  /** Null unless the replica is recovering from data loss. */
   repair: RepairState | null;
 
   readonly out: RaftOutbox;
 }
 
-/** The configuration in force, and its index: the last one in the log. */
+/** Returns the last configuration in the log, with its index. */
 export function activeConfiguration(s: RaftState): IndexedConfiguration {
   const last = s.configurations.at(-1);
   invariant(last !== undefined, 'a Raft group must have a configuration');
   return last;
 }
 
-/** The configuration in force. */
 export function configurationOf(s: RaftState): Configuration {
   return activeConfiguration(s).configuration;
 }
 
-/** Another configuration is in force: this replica may have gained or lost its vote. */
+/** Updates the replica's role, because the new configuration may have given or removed its vote. */
 export function onConfigurationChanged(s: RaftState): void {
   const hasVote = isVoter(configurationOf(s), s.self);
   invariant(hasVote || s.role !== 'leader', 'a leader must transfer leadership before it stops being a voter');
@@ -249,39 +237,36 @@ export function onConfigurationChanged(s: RaftState): void {
   s.out.changed = true;
 }
 
-/** All other members of the group. */
 export function otherMembers(s: RaftState): NodeId[] {
   return allMembers(configurationOf(s)).filter((id) => id !== s.self);
 }
 
-/** Sends without waiting for a save. */
+/** Queues a message in the outbox without waiting for a disk write. */
 export function send(s: RaftState, to: NodeId, message: PeerMessage): void {
   s.out.messages.push({ to, message });
 }
 
-/** Election timeouts that the first candidate of a new group gets before others stand, even on slow disks. */
+/** Election timeouts for which other members wait for a new group's first candidate, which may have a slow disk. */
 const HEAD_START_TIMEOUTS = 5;
 
-/** Restarts the election timer with a new random timeout (paper 5.2). */
 export function resetElectionTimer(s: RaftState): void {
   const { election_ms } = s.settings;
   s.electionAt = s.now + election_ms * (shouldYieldElection(s) ? HEAD_START_TIMEOUTS : 1) + randomDelay(s, election_ms);
 }
 
-/** True when another member may stand first: so votes are not split when all nodes begin at once, and the groups of a new cluster get different leaders. */
+/**
+ * True if another member has the head start in the group's first election. The head start avoids split votes when all
+ * nodes start together, and gives the groups of a new cluster different leaders.
+ */
 export function shouldYieldElection({ term, firstCandidate, self, connectedPeers }: RaftState): boolean {
   return term === 0 && firstCandidate !== self && connectedPeers.has(firstCandidate);
 }
 
-/** A random number of milliseconds below `ms`. */
 export function randomDelay(s: RaftState, ms: number): number {
   return (s.random.uint32() / 0x1_0000_0000) * ms;
 }
 
-/**
- * Makes this replica a follower in `term`, or a learner when it has no vote. Learners take entries and never stand for election. A vote is forgotten only when
- * the term is new.
- */
+/** Makes this replica a follower in `term`, or a learner if it is not a voter. Only a new term clears its vote. */
 export function becomeFollower(s: RaftState, term: number, leader: NodeId, reason: string): void {
   invariant(term >= s.term, 'the term must never decrease');
   const wasLeader = s.role === 'leader';
@@ -301,10 +286,7 @@ export function becomeFollower(s: RaftState, term: number, leader: NodeId, reaso
   resetElectionTimer(s);
 }
 
-/**
- * Enters a new term, in which this replica has voted for `vote`, or not yet (''). Entries that were verified in the last term were verified by another leader,
- * so they count no longer.
- */
+/** `vote` is '' if the replica has not voted yet. Resets `verified`, which referred to the previous leader's log. */
 export function enterTerm(s: RaftState, term: number, vote: NodeId): void {
   s.term = term;
   s.vote = vote;
@@ -313,7 +295,6 @@ export function enterTerm(s: RaftState, term: number, vote: NodeId): void {
   s.ackOwed = false;
 }
 
-/** Forgets the present leader. */
 export function clearLeader(s: RaftState): void {
   if (s.leader === '') return;
   s.leader = '';
@@ -321,7 +302,7 @@ export function clearLeader(s: RaftState): void {
   rejectForwardedReads(s);
 }
 
-// Refuses reads that were passed on to the last leader: the node asks again.
+// Rejects the reads that were forwarded to the previous leader, so that the node retries them.
 function rejectForwardedReads(s: RaftState): void {
   for (const context of s.forwardedReads.keys()) s.out.reads.push({ context, index: 0, refused: true });
   s.forwardedReads.clear();
@@ -336,7 +317,7 @@ function stepDown(s: RaftState): void {
   s.uncommittedBytes = 0;
 }
 
-/** Tells the node that asked for a read that it may be answered at its index, or that it was not confirmed. */
+/** Returns the read index, or a rejection, to the local node or the follower that requested it. */
 export function completeRead(
   s: RaftState,
   read: Pick<UnconfirmedRead, 'from' | 'context' | 'index'>,
@@ -348,12 +329,12 @@ export function completeRead(
   else send(s, read.from, { kind: 'read_index_reply', group: s.group, term: s.term, context, index, refused });
 }
 
-/** A leader looks at its clock at least this often, so that its cluster time does not fall behind. */
+/** Maximum advance of the cluster time per step. A leader reads its clock at least this often to keep up. */
 export const CLUSTER_TIME_STEP_MS_MAX = 500;
 
 /**
- * The cluster time now. On a leader it advances by elapsed time, but at most 500 ms a step: so it may be late, but is never early. Between two entries of a
- * log, never more cluster time passes than real time, so nothing expires too soon.
+ * Returns the cluster time. A leader advances it by the elapsed time, at most 500 ms per step, so it can be late but
+ * never early. Between two log entries, cluster time never advances more than real time, so nothing expires early.
  */
 export function clusterTime(s: RaftState): number {
   if (s.role === 'leader') {
@@ -365,9 +346,9 @@ export function clusterTime(s: RaftState): number {
 }
 
 /**
- * The leader of `term`, which is now the term of the last entry, has told its time. A new leader goes on from there and from no other time: all its entries
- * were in the log of that leader, and none of them has a later time. What another leader told may be later, because the leader after it need not have heard
- * that, and may have begun at an earlier time.
+ * Adopts the cluster time of the leader of `term`, which must be the term of the last log entry. A new leader continues
+ * only from this time: that leader had all its entries, and none has a later time. Another leader may have announced a
+ * later time, because its successor may have missed that and started from an earlier time.
  */
 export function adoptLeaderTime(s: RaftState, term: number, time: number): void {
   s.time = term === s.timeTerm ? Math.max(s.time, time) : time;

@@ -1,22 +1,21 @@
 /**
- * When a number that grows came to each value: up to which entry a log had come, and when. It is noted for every batch whether anybody asks or not, so it
- * stands in typed arrays. They grow only while there is much to note.
+ * Records when a growing log index reached each value. It is updated for every entry batch, even if it is never
+ * queried, so it uses ring buffers in typed arrays, which grow only under load.
  */
 
 const ROWS_MIN = 32;
 const ROWS_MAX = 2048;
-/** What is younger is kept as long as there is room, ms. */
+/** The ring buffer grows, up to `ROWS_MAX`, rather than overwrite a row younger than this. */
 const RETENTION_MS = 1000;
 
 export class IndexTimeline {
-  /** Rows by their number modulo the length. Nothing is made before there is something to note. */
+  /** Ring buffer, indexed by row number modulo its length. It is allocated on first use. */
   #values = new Float64Array(0);
   #times = new Float64Array(0);
-  /** Numbers of the oldest row, and of the next one. */
   #firstRow = 0;
   #nextRow = 0;
 
-  /** The number has come to `value`, or has been there already. */
+  /** Records that the index has reached `value`. Does nothing if it had already reached that value. */
   record(value: number, now: number): void {
     const size = this.#values.length;
     if (this.#nextRow > this.#firstRow && value <= (this.#values[(this.#nextRow - 1) % size] ?? 0)) return;
@@ -30,13 +29,13 @@ export class IndexTimeline {
     this.#times[slot] = now;
   }
 
-  /** The number has gone back below `value`. */
+  /** Discards the rows at or above `value`, after the log was truncated there. */
   truncate(value: number): void {
     while (this.#nextRow > this.#firstRow && (this.#values[(this.#nextRow - 1) % this.#values.length] ?? 0) >= value)
       this.#nextRow--;
   }
 
-  /** When the number came to `value` or beyond it; null: not yet, or nobody remembers. */
+  /** Returns when the index reached `value`, or null if it has not yet or the row has been overwritten. */
   timeOf(value: number): number | null {
     let low = this.#firstRow;
     let high = this.#nextRow;
@@ -45,7 +44,7 @@ export class IndexTimeline {
       if ((this.#values[middle % this.#values.length] ?? 0) >= value) high = middle;
       else low = middle + 1;
     }
-    // What came before the oldest row may have come to the value as well.
+    // If the match is the oldest row, an overwritten row may have reached the value earlier.
     if (low === this.#nextRow || (low === this.#firstRow && this.#firstRow > 0)) return null;
     return this.#times[low % this.#times.length] ?? null;
   }

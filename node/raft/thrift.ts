@@ -1,24 +1,24 @@
 /**
- * Thrifty replication. An entry is committed once a majority has it, so while proposals follow each other closely, only the quickest voters that make one get
- * each of them at once. The others are spared: they get all that came in `thrift_ms` in one append, for one sync. A sync and the waking of a process are most of
- * what a small batch costs, and a group of three saves up to a third of them.
+ * Thrifty replication. Under steady load, the leader sends each entry immediately only to the fastest voters that form
+ * a majority. Replication to the other members is deferred: they get the entries of `thrift_ms` in one append, which
+ * costs one sync. Syncs and process wake-ups dominate the cost of small batches, and a group of three saves up to a
+ * third of them.
  *
- * Nothing is committed on fewer disks for it. When a voter that was counted on hangs, its entries wait for the spared ones, `thrift_ms` at most. That would be
- * a bad trade where disks or links take as long anyway, and there nobody is spared.
+ * A commit still needs a majority of disks. If a chosen voter hangs, commits wait at most `thrift_ms` for the deferred
+ * members. Nothing is deferred if disks or links are about that slow anyway.
  */
 import type { FollowerProgress } from './progress.js';
 import { configurationOf, type RaftState } from './state.js';
 
-/** Nobody is spared before so many proposals have followed each other closely: what a person types reaches every member at once. */
+/** Deferral starts after this many proposals in close succession, so interactive commands are never deferred. */
 const PROPOSAL_STREAK_MIN = 8;
-/** Disks and links are quick when they take less than this share of `thrift_ms`. */
+/** Disks and links count as fast if their latency is below this fraction of `thrift_ms`. */
 const FAST_LATENCY_FRACTION = 1 / 2;
-/** One voter takes the place of another when it is so many times as quick: to take turns by chance would have both work in fits. */
+/** A voter replaces a chosen voter only if it is this many times as fast, so that the choice does not flap. */
 const SWITCH_SPEED_FACTOR = 4;
-/** Of so many bytes a sync is the smaller part, and nothing more is gained. As a share of what one append may have. */
+/** Deferral ends at this fraction of `append_bytes_max`, because the sync is then the smaller part of the cost. */
 const DEFERRED_BYTES_FRACTION = 1 / 2;
 
-/** Decides who is spared the entries from `first` on, which were just proposed and have so many bytes. */
 export function deferReplication(s: RaftState, first: number, bytes: number): void {
   const { thrift_ms, append_bytes_max } = s.settings;
   s.proposalStreak = s.now - s.proposedAt < thrift_ms ? s.proposalStreak + 1 : 0;
@@ -36,14 +36,14 @@ export function deferReplication(s: RaftState, first: number, bytes: number): vo
   }
 }
 
-/** When the first member that is spared has to get its entries, monotonic ms; Infinity when there is none. */
+/** Returns the earliest monotonic time at which a member must be sent its deferred entries, or Infinity. */
 export function deferralDeadline(s: RaftState): number {
   let earliest = Number.POSITIVE_INFINITY;
   for (const { deferredUntil } of s.progress.values()) earliest = Math.min(earliest, deferredUntil ?? earliest);
   return earliest;
 }
 
-/** The voters that make a quick majority with this leader; null when there are too few, or the members are changing. */
+/** Returns the fast voters that form a majority with the leader, or null if too few or the membership is changing. */
 function chooseThriftyQuorum(s: RaftState, first: number): FollowerProgress[] | null {
   const { voters, outgoing } = configurationOf(s);
   const fast_ms = s.settings.thrift_ms * FAST_LATENCY_FRACTION;
@@ -59,7 +59,7 @@ function chooseThriftyQuorum(s: RaftState, first: number): FollowerProgress[] | 
   if (candidates.length < neededCount) return null;
   const cost = (progress: FollowerProgress) =>
     progress.estimateLatency(s.now) * (progress.isInThriftyQuorum ? 1 : SWITCH_SPEED_FACTOR);
-  // Those that lack nothing come first: the others would have to catch up before they could answer.
+  // Prefer voters that have been sent every entry, because the others would have to catch up first.
   while (candidates.length > neededCount) {
     const worst = candidates.reduce((a, b) => ((a.next - b.next || cost(b) - cost(a)) >= 0 ? b : a));
     candidates.splice(candidates.indexOf(worst), 1);
@@ -67,7 +67,7 @@ function chooseThriftyQuorum(s: RaftState, first: number): FollowerProgress[] | 
   return candidates;
 }
 
-/** True for a member that was sent everything before `first`, unless it was spared. */
+/** True if the member has been sent every entry before `first`, apart from deferred entries. */
 function isCaughtUp({ state, next, deferredUntil }: FollowerProgress, first: number): boolean {
   return state === 'replicate' && (next === first || deferredUntil !== null);
 }

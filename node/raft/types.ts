@@ -1,49 +1,48 @@
-/** The types of the consensus core: members, messages and settings. Field names follow the Raft paper, figure 2. */
+/** Types of the consensus core: members, messages and settings. Field names follow the Raft paper, figure 2. */
 
-/** Name of a node: "n1". */
+/** The name of a node, such as "n1". */
 export type NodeId = string;
 
-/** Name of a Raft group: "c", "s0". */
+/** The name of a Raft group, such as "c" or "s0". */
 export type GroupId = string;
 
-/** The role of a replica in its group. A precandidate asks whether it could win before it disturbs anyone (thesis 9.6). */
+/** A precandidate checks whether it could win an election before it increments its term (PreVote, thesis 9.6). */
 export type Role = 'follower' | 'precandidate' | 'candidate' | 'leader' | 'learner';
 
-/** The members of a group. Learners get all entries but have no vote. */
+/** The members of a Raft group. Learners receive all entries but do not vote. */
 export interface Members {
   readonly voters: readonly NodeId[];
   readonly learners: readonly NodeId[];
 }
 
 /**
- * The configuration of a group. While `outgoing` is not empty, the group is in joint consensus: both halves must agree. Members that are only in `outgoing`
- * leave the group when joint consensus ends.
+ * If `outgoing` is not empty, the group is in joint consensus and needs a majority of both `voters` and `outgoing`.
+ * Members that are only in `outgoing` leave the group when joint consensus ends.
  */
 export interface Configuration extends Members {
   readonly outgoing: readonly NodeId[];
 }
 
-/** Has to be durable before a vote or an entry of its term leaves the node. */
+/** A replica's term and vote. They must be durable before the node sends a vote or an entry of that term. */
 export interface HardState {
   readonly term: number;
-  /** '' when the replica has voted for nobody in `term`. */
+  /** The candidate that the replica voted for in `term`, or ''. */
   readonly vote: NodeId;
 }
 
-/** An entry to be proposed. Kinds 0-15 belong to the core, the rest to the state machine. */
+/** An entry to propose. Kinds 0-15 are reserved for the consensus core, and the rest belong to the state machine. */
 export interface Proposal {
   readonly kind: number;
   readonly payload: Buffer;
-  /** The version of entries (run.ts) that introduced this kind or form; default 1. */
+  /** The entry version (see `ENTRIES_VERSION`) that introduced this kind or encoding. Default: 1. */
   readonly version?: number;
 }
 
-/** Appended by every new leader: once it is committed, all entries before it are (paper 5.4.2, 8). */
+/** The entry that every new leader appends. Committing it commits all earlier entries (Raft paper 5.4.2, 8). */
 export const NOOP_ENTRY = 0;
-/** Carries a Configuration. */
 export const CONFIGURATION_ENTRY = 1;
 
-/** Asks for a vote; with `pre`, only whether the vote would be granted. `transfer`: the leader itself asked for this election. */
+/** With `pre`, only asks whether the vote would be granted. `transfer` means that the leader requested the election. */
 export interface VoteRequest {
   readonly kind: 'vote_request';
   readonly group: GroupId;
@@ -57,13 +56,13 @@ export interface VoteRequest {
 export interface VoteReply {
   readonly kind: 'vote_reply';
   readonly group: GroupId;
-  /** For a granted pre-vote the term that was asked for, else the voter's own term. */
+  /** The requested term if this grants a pre-vote, and otherwise the voter's own term. */
   readonly term: number;
   readonly pre: boolean;
   readonly granted: boolean;
 }
 
-/** AppendEntries. `runs` are encoded (run.ts) and continue the log after (previousIndex, previousTerm). */
+/** Raft's AppendEntries. `runs` are encoded entry batches that follow the entry at `previousIndex`. */
 export interface AppendRequest {
   readonly kind: 'append';
   readonly group: GroupId;
@@ -74,33 +73,33 @@ export interface AppendRequest {
   readonly runs: Buffer[];
 }
 
-/** `match`: the log is durable and equal to the leader's up to here; in a rejection, the rejected `previousIndex`. */
+/** `match` is the highest durable index that matches the leader's log, or the rejected `previousIndex`. */
 export interface AppendReply {
   readonly kind: 'append_reply';
   readonly group: GroupId;
   readonly term: number;
   readonly rejected: boolean;
   readonly match: number;
-  /** In a rejection: the follower's last entry that could still agree with the leader. */
+  /** In a rejection, the follower's last entry that could still match the leader's log. */
   readonly hintIndex: number;
   readonly hintTerm: number;
-  /** True while the follower is under repair: it has no vote, and entries that it acknowledged earlier may be lost. */
+  /** True while the follower is under repair: it cannot vote, and may have lost entries that it acknowledged. */
   readonly repairing: boolean;
 }
 
-/** The leader asks its transfer target to start an election at once (thesis 3.10). */
+/** The leader's request that its transfer target start an election immediately (thesis 3.10). */
 export interface TimeoutNow {
   readonly kind: 'timeout_now';
   readonly group: GroupId;
   readonly term: number;
 }
 
-/** A follower asks for the index up to which it must have applied before it answers a read (thesis 6.4). */
+/** A follower's request for the index that it must have applied before it serves a read (thesis 6.4). */
 export interface ReadIndex {
   readonly kind: 'read_index';
   readonly group: GroupId;
   readonly term: number;
-  /** New for every attempt, so that an answer to an older one does not count. */
+  /** Identifies the request. It is unique per attempt, so that a reply to an earlier attempt is ignored. */
   readonly context: number;
 }
 
@@ -113,7 +112,6 @@ export interface ReadIndexReply {
   readonly refused: boolean;
 }
 
-/** Messages between replicas of one group. */
 export type GroupMessage =
   | VoteRequest
   | VoteReply
@@ -123,54 +121,50 @@ export type GroupMessage =
   | ReadIndex
   | ReadIndexReply;
 
-/** Heartbeat for all groups that the sender leads: [group, term, commit, cluster time]. */
+/** One heartbeat for all Raft groups that the sender leads. Each row is [group, term, commit, cluster time]. */
 export interface Heartbeat {
   readonly kind: 'heartbeat';
   readonly round: number;
   readonly groups: [GroupId, number, number, number][];
 }
 
-/** `strays`: the groups in which the receiver does not follow the sender in that term, with the receiver's own term. */
+/** `strays` lists the groups in which the replying node does not follow the heartbeat's sender, with its own term. */
 export interface HeartbeatReply {
   readonly kind: 'heartbeat_reply';
   readonly round: number;
   readonly strays: [GroupId, number][];
 }
 
-/** All messages between the cores of two nodes. */
 export type PeerMessage = GroupMessage | Heartbeat | HeartbeatReply;
 
-/** A message on its way. */
 export interface OutgoingMessage {
   readonly to: NodeId;
   readonly message: PeerMessage;
 }
 
-/** Durations and sizes of the core. */
 export interface RaftSettings {
-  /** A follower looks for a new leader after silence of a random duration between this and twice this, ms. */
+  /** The election timeout is random, between this value and twice this value. */
   readonly election_ms: number;
-  /** Interval of heartbeats, ms. */
   readonly heartbeat_ms: number;
-  /** Most appends on their way to one follower. */
+  /** Maximum number of appends in flight to one follower. */
   readonly appends_in_flight_max: number;
-  /** Most bytes on their way to one follower. What comes later waits behind them: in the network, in the loop of the follower and for its disk. */
+  /** Maximum bytes in flight to one follower. Later messages queue behind them, so more bytes add latency. */
   readonly append_bytes_in_flight_max: number;
-  /** Most bytes of runs in one append message. A single run may exceed it. */
+  /** Maximum bytes of entry batches in one append message. A single batch can exceed it. */
   readonly append_bytes_max: number;
-  /** Most runs in one append message: there are thousands of small ones when a follower catches up. */
+  /** Maximum entry batches in one append message. A follower that is catching up can need thousands of small ones. */
   readonly append_runs_max: number;
-  /** Most bytes of entries in one run. A single entry may exceed it. */
+  /** Maximum bytes of entries in one entry batch. A single entry can exceed it. */
   readonly run_bytes_max: number;
-  /** Proposals are refused while more bytes than this are proposed but not committed. */
+  /** The leader rejects proposals while its uncommitted entries exceed this size. */
   readonly uncommitted_bytes_max: number;
-  /** Most bytes of runs in memory, for all groups of a node together. Older runs are read back from disk when a follower lags. */
+  /** Memory for the entry batches of all groups of a node. Older batches are read from disk if a follower lags. */
   readonly log_cache_bytes_max: number;
-  /** Delay before an unanswered append is sent again to a peer that answers heartbeats, ms. */
+  /** Delay before an unacknowledged append is resent to a peer that still answers heartbeats. */
   readonly resend_ms: number;
-  /** Longest time for which entries are kept back from members that no majority needs, ms (thrift.ts). Longer saves them more work; 0: never. */
+  /** Maximum time for which entries are withheld from members that the majority does not need. 0 disables this. */
   readonly thrift_ms: number;
-  /** Most reads that wait for confirmation in one group. */
+  /** Maximum number of unconfirmed reads per Raft group. */
   readonly reads_max: number;
 }
 
@@ -189,17 +183,17 @@ export const DEFAULT_RAFT_SETTINGS: RaftSettings = {
   reads_max: 65_536,
 };
 
-/** An invariant of the core is broken: the process must not go on. */
+/** An invariant of the consensus core was violated. The process must not continue. */
 export class InvariantError extends Error {
   override readonly name = 'InvariantError';
 }
 
-/** The leader has acknowledgements of this replica for entries that its log does not have: its disk has lost data. */
+/** This replica acknowledged entries that are no longer in its log, so its disk has lost data. */
 export class LostEntriesError extends Error {
   override readonly name = 'LostEntriesError';
 }
 
-/** Checks a condition that the algorithm relies on, in production too. */
+/** Asserts a condition that the Raft algorithm relies on. Also runs in production. */
 export function invariant(condition: boolean, message: string): asserts condition {
   if (!condition) throw new InvariantError(message);
 }

@@ -1,4 +1,4 @@
-/** The state of a replica, for code outside of the core. */
+/** Read-only views of a replica's state, for code outside the consensus core. */
 import { isVoter } from './quorum.js';
 import { configurationOf, type RaftState } from './state.js';
 import type { Configuration, GroupId, Members, NodeId, Role } from './types.js';
@@ -9,18 +9,17 @@ export interface RaftView {
   readonly term: number;
   readonly leader: NodeId;
   readonly commit: number;
-  /** Index of the newest checkpoint that is known to be flushed, 0 when there is none. */
+  /** Index of the newest checkpoint that is known to be flushed, or 0 if there is none. */
   readonly snapshot: number;
-  /** Index of the first entry in the log, or of the next one when it is empty. */
+  /** Index of the first log entry, or of the next entry if the log is empty. */
   readonly first: number;
   readonly last: number;
   readonly durable: number;
   readonly configuration: Configuration;
-  /** On a leader that changes the members: the members that the group is to get, else null. */
+  /** The target members if this replica is leading a membership change, and otherwise null. */
   readonly aim: Members | null;
-  /** Future voters that have no vote yet, because they are being caught up. */
+  /** Target voters that cannot vote yet, because they are still catching up. */
   readonly awaited: readonly NodeId[];
-  /** True while the replica has no vote because it has lost data (repair.ts). */
   readonly repairing: boolean;
 }
 
@@ -44,7 +43,7 @@ export function raftViewOf(s: RaftState): RaftView {
   };
 }
 
-/** On a leader: the highest durable index of every member, itself included. */
+/** On a leader, returns the highest durable index of each member, including the leader. */
 export function matchIndexesOf(s: RaftState): Record<NodeId, number> {
   const matches: Record<NodeId, number> = {};
   if (s.role !== 'leader') return matches;
@@ -53,15 +52,14 @@ export function matchIndexesOf(s: RaftState): Record<NodeId, number> {
   return matches;
 }
 
-/** What became of an entry here, monotonic ms. null: not yet, not by this replica, or nobody remembers. */
+/** When a log entry reached each stage, in monotonic ms. Null if not yet, not on this replica, or no longer known. */
 export interface EntryTimes {
-  /** It came into the log. */
   readonly appended: number | null;
-  /** It was durable on this disk. */
+  /** When the entry became durable on this node. */
   readonly saved: number | null;
-  /** A leader knew that a majority had it. */
+  /** When this replica, as the leader, learned that a majority had the entry. */
   readonly committed: number | null;
-  /** On a leader, of each other member: when the entry left for it, and when it answered that it has it on its disk. */
+  /** On a leader, when the entry was sent to each other member, and when that member acknowledged it as durable. */
   readonly members: readonly (readonly [id: NodeId, sentAt: number | null, ackedAt: number | null])[];
 }
 
@@ -77,13 +75,13 @@ export function entryTimesOf(s: RaftState, index: number): EntryTimes {
   };
 }
 
-/** Queues of the core that others can fill. Each has a limit. */
+/** Depths of the consensus core's queues that clients or peers can fill. Each queue has a limit. */
 export interface RaftQueueDepths {
-  /** Reads that wait: on a leader for a majority, elsewhere for the leader. */
+  /** Reads that are waiting for a quorum (on the leader) or for the leader (on other replicas). */
   readonly reads: number;
-  /** Messages that wait until what they promise is durable. */
+  /** Votes and acknowledgements that are waiting for a disk write. */
   readonly held: number;
-  /** The most appends that are on their way to a single member. */
+  /** The highest number of appends in flight to any one member. */
   readonly appends: number;
 }
 

@@ -1,4 +1,4 @@
-/** Where `recover` writes its archive: standard output, a pipe, or a file that appears only when it is complete. */
+/** The destination of the archive from `recover`: standard output, a pipe, or a file that appears atomically. */
 import { createWriteStream, existsSync, realpathSync, statSync } from 'node:fs';
 import { open, rename } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -16,7 +16,7 @@ const MAGIC_PROBE_BYTES = 16;
 
 export class ArchiveOutput {
   readonly isStandardOutput: boolean;
-  /** The regular file to create or replace, with links resolved; null for a stream. */
+  /** The regular file to create or replace, with links resolved. Null for a stream. */
   readonly file: string | null;
   readonly #path: string;
 
@@ -30,12 +30,12 @@ export class ArchiveOutput {
     else this.file = stats === undefined ? join(realpathSync(dirname(path)), basename(path)) : realpathSync(path);
   }
 
-  /** Where temporary files go. Next to the output file they need no second disk, and a rename completes the output. */
+  /** Parent of the temporary files. Next to the output file, they need no second disk and can be renamed into place. */
   get scratchParent(): string {
     return this.file === null ? tmpdir() : dirname(this.file);
   }
 
-  /** @throws ConcordError USAGE for a terminal, for a file that is not a backup, and inside a data directory */
+  /** @throws ConcordError USAGE if the output is a terminal, an existing non-backup file or in a data directory */
   async check(dataDirectories: readonly string[]): Promise<void> {
     if (this.isStandardOutput && isatty(1)) throw terminalError();
     const scratch = realpathSync(this.scratchParent);
@@ -52,7 +52,7 @@ export class ArchiveOutput {
       throw usageError(`${this.#path} exists and is not a backup: choose another --output`);
   }
 
-  /** `scratch`: a directory in `scratchParent`. @throws ConcordError LOCAL_FILE */
+  /** `scratch` must be a directory in `scratchParent`. @throws ConcordError LOCAL_FILE */
   async write(archive: AsyncIterable<Buffer>, scratch: string): Promise<void> {
     const partialPath = join(scratch, 'archive');
     try {
@@ -69,7 +69,7 @@ export class ArchiveOutput {
     if (this.file !== null) return createWriteStream(partialPath, { flags: 'wx', mode: 0o600, flush: true });
     if (this.isStandardOutput) {
       const isFile = statSync('/dev/fd/1', { throwIfNoEntry: false })?.isFile();
-      // `process.stdout` ignores a partial write to a file, which a full disk causes.
+      // Avoid `process.stdout` for a file, because it ignores the partial write that a full disk causes.
       return isFile ? createWriteStream('', { fd: 1, autoClose: false }) : process.stdout;
     }
     const handle = await open(this.#path, 'a');

@@ -46,7 +46,7 @@ export class ChunkReader {
     if (length === 0 || length > PACK_BYTES_MAX) return;
     const usable: PackEntry[] = [];
     for (const packed of decodePackHeader(await this.#readBytes(pack, 0, length)) ?? []) {
-      // A crash while packs are merged can leave a torn second copy, which must not hide the intact one.
+      // A crash during a merge of packs can leave a torn second copy of a chunk, which must not hide the intact one.
       const isDuplicate = this.#chunkIndex.get(packed.chunk) !== undefined;
       if (!isDuplicate || isEntryIntact(packed, await this.#readBytes(pack, packed.offset, packed.length)))
         usable.push(packed);
@@ -54,7 +54,7 @@ export class ChunkReader {
     if (usable.length > 0) this.#chunkIndex.add(pack, usable);
   }
 
-  /** Returns no bytes after a read error, so that the chunk counts as corrupt and another node's copy is used. */
+  /** Returns an empty buffer on a read error, so that the chunk counts as corrupt and another node's copy is used. */
   #readBytes(pack: number, offset: number, length: number): Promise<Buffer> {
     return fromCallback<Buffer>((done) => this.#packs.read(pack, offset, length, done)).catch(() => Buffer.alloc(0));
   }

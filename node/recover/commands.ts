@@ -1,4 +1,4 @@
-/** The subcommands of `concord-node` that start no node: `recover`, and `verify-backup` for `concord backup --verify`. */
+/** The offline subcommands of `concord-node`: `recover`, and `verify-backup` for `concord backup --verify`. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ import { trialRestore } from './trial-restore.js';
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
 
-/** Runs the subcommand, and sets the exit code. Never rejects. */
+/** Runs the subcommand and sets the exit code. Never rejects. */
 export async function runOfflineCommand(command: 'recover' | 'verify-backup', args: readonly string[]): Promise<void> {
   try {
     await (command === 'recover' ? recoverCluster(args) : verifyBackup(args));
@@ -51,7 +51,7 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   (output.isStandardOutput ? process.stderr : process.stdout).write(report);
 }
 
-/** Prints the contents of the backup as JSON. */
+/** Test-restores a backup, and prints a summary of its contents as JSON. */
 async function verifyBackup(args: readonly string[]): Promise<void> {
   const program = new Command('concord-node verify-backup')
     .description(
@@ -73,7 +73,7 @@ function parseArguments(program: Command, args: readonly string[]): Command {
     .parse([...args], { from: 'user' });
 }
 
-/** Creates a private directory that is removed when the process ends, because it holds the data of the cluster. */
+/** Creates a private temporary directory, which is deleted on exit because it holds the cluster's data. */
 function createScratchDirectory(parent: string): string {
   const scratch = mkdtempSync(join(parent, '.concord-recover-'));
   process.once('exit', () => rmSync(scratch, { recursive: true, force: true }));
@@ -82,7 +82,7 @@ function createScratchDirectory(parent: string): string {
   return scratch;
 }
 
-/** `file`: the path of the backup as the operator typed it; null if it went to a stream. */
+/** `file` is the backup's path as the operator typed it, or null if the backup was written to a stream. */
 function formatReport({ groups, missingShards, missingChunks }: ClusterRecovery, file: string | null): string {
   const lines = [`Recovered ${groups.length} of ${groups.length + missingShards.length} Raft groups:`];
   for (const survivor of new Set(groups.map((recovered) => recovered.survivor))) {
@@ -102,7 +102,7 @@ function formatReport({ groups, missingShards, missingChunks }: ClusterRecovery,
   return `${lines.join('\n')}\n`;
 }
 
-/** Shows the operator if a directory is older than they think. */
+/** Formats the time of the last entry, so that the operator notices an unexpectedly old directory. */
 function formatLastEntryTime(groups: readonly ReplayedGroup[]): string {
   const date = new Date(Math.max(...groups.map((recovered) => recovered.lastEntryAt)));
   return date.getTime() > 0 ? `, last entry ${date.toISOString().slice(0, 19)}Z` : '';

@@ -1,4 +1,4 @@
-/** Checks the directories that an operator has named for a recovery. */
+/** Validates the data directories that an operator has passed to `concord-node recover`. */
 import { statSync } from 'node:fs';
 import { isDirectoryLocked } from '../../protocol/folder-lock.js';
 import { fromCallback } from '../startup/join.js';
@@ -14,8 +14,8 @@ export interface DataDirectory {
 }
 
 /**
- * Returns the directories that belong to a member, and calls `warn` for the others.
- * @throws ConcordError USAGE if one is no data directory or is in use, or if they belong to different clusters
+ * Returns the directories that belong to a cluster member, and calls `warn` for the others.
+ * @throws ConcordError USAGE if one is not a data directory or is in use, or if they belong to different clusters
  */
 export async function identifyDirectories(
   directories: readonly string[],
@@ -46,7 +46,7 @@ export async function identifyDirectories(
   return members;
 }
 
-/** @throws ConcordError USAGE if a node runs on the directory */
+/** @throws ConcordError USAGE if a running node is using the directory */
 export async function requireStopped(directory: string): Promise<void> {
   const isRunning = await isDirectoryLocked(directory, 'node').catch((error: FileError) => {
     // Connecting to the lock's socket needs write permission, which a read-only copy lacks.

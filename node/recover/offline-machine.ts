@@ -1,4 +1,4 @@
-/** The state machine of one Raft group outside a node, on the rows of a state store that this process may write. */
+/** Runs one Raft group's state machine outside a node, on a writable state store. */
 import { decode } from '../../protocol/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { restoreCheckpoint } from '../checkpoints/restore.js';
@@ -15,7 +15,7 @@ import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import { rowsAfter, type StateStore } from '../world/state-store.js';
 import type { Environment } from '../world/world.js';
 
-/** The limit for each of the caches: rows of paged tables, message bodies, and values of keys. */
+/** The size limit of each cache: rows of paged tables, message bodies, and values of keys. */
 const CACHE_BYTES = 8 << 20;
 const FLUSH_BATCH_BYTES = 1 << 20;
 
@@ -48,7 +48,7 @@ export class OfflineMachine {
     this.machine = createShardMachine(group, this.#tables, {}, messages, values);
   }
 
-  /** Loads a checkpoint as a starting node does. Index 0 stands for a group without one. @throws BadRow, StorageError */
+  /** Loads a checkpoint like a starting node. Index 0 means that there is none. @throws BadRow, StorageError */
   static async load(
     env: Environment,
     store: StateStore,
@@ -62,7 +62,7 @@ export class OfflineMachine {
     return loaded;
   }
 
-  /** Decodes the stored rows of all tables. Loading skips those of paged tables. @throws if a row does not decode */
+  /** Decodes all stored rows, including those of paged tables, which loading skips. @throws if a row is invalid */
   decodeRows(): void {
     for (const { key, value } of rowsAfter(this.#store, this.#space, Buffer.alloc(0))) {
       const nameEnd = key.indexOf(0);
@@ -72,9 +72,8 @@ export class OfflineMachine {
     }
   }
 
-  /** Writes the changed rows to the state store. */
   async flush(): Promise<void> {
-    // Derived tables leave memory only once rows are counted.
+    // Derived tables can be evicted from memory only after their rows have been counted.
     this.machine.enableRowCounts();
     const checkpointView = this.machine.beginCheckpoint();
     const write = this.#store.begin();

@@ -1,5 +1,5 @@
 /**
- * A file system that opens files for reading only and discards every change. Log recovery repairs a torn tail in place;
+ * A file system that opens files read-only and discards every change. Log recovery repairs a torn write in place, and
  * on this file system it reaches the same result without modifying the data directory.
  */
 import fs from 'node:fs';

@@ -32,16 +32,16 @@ export interface ReplayedGroup {
   readonly group: string;
   readonly survivor: Survivor;
   readonly metadata: CheckpointMetadata;
-  /** When the last entry was logged, ms since 1970; 0 if that is unknown. */
+  /** When the last entry was logged, in ms since 1970, or 0 if unknown. */
   readonly lastEntryAt: number;
 }
 
-/** Call `prepare`, then consume `archive`, and `close` in every case. */
+/** Call `prepare`, then consume `archive`. Always call `close`. */
 export class ClusterRecovery {
-  /** The first is `c`. */
+  /** The coordination group `c` comes first. */
   readonly groups: ReplayedGroup[] = [];
   readonly missingShards: string[] = [];
-  /** Chunks of files that no survivor has intact. Known once the archive is written. */
+  /** Number of file chunks of which no survivor has an intact copy. Valid once the archive is written. */
   missingChunks = 0;
   readonly #env: Environment;
   readonly #options: ClusterRecoveryOptions;
@@ -53,7 +53,7 @@ export class ClusterRecovery {
     this.#options = options;
   }
 
-  /** Replays every group, so that a recovery that cannot succeed fails before it writes. @throws ConcordError */
+  /** Replays every group, so that an impossible recovery fails before it writes output. @throws ConcordError */
   async prepare(): Promise<void> {
     const { directories, scratch, allowMissingShards, warn } = this.#options;
     for (const [i, { directory, identity }] of (await identifyDirectories(directories, warn)).entries()) {
@@ -74,7 +74,7 @@ export class ClusterRecovery {
         isCurrentReplica(survivor.identity.node, configuration, map.placement(shard));
       if ((await this.#recoverGroup(shard, isCurrent)) === null) this.missingShards.push(shard);
     }
-    // A service manager may have restarted a node meanwhile.
+    // A service manager may have restarted a node during the replay.
     for (const { directory } of this.#survivors) await requireStopped(directory);
     if (this.missingShards.length === 0 || allowMissingShards) return;
     const shards = this.missingShards.map((shard) => `${shard} (on ${map.placement(shard)?.replicas.join(' ')})`);
@@ -110,10 +110,10 @@ export class ClusterRecovery {
     for (const resource of [...this.#chunkReaders, ...this.#survivors]) await resource.close();
   }
 
-  /** Replays the best replica that proves to be undamaged. Returns null if there is none. */
+  /** Replays the best replica that turns out to be intact. Returns null if there is none. */
   async #recoverGroup(group: string, isCurrent: (replica: SurvivingReplica) => boolean): Promise<ReplayResult | null> {
     const { warn } = this.#options;
-    // A node that was down during a skip does not know of it.
+    // Merge the skipped entries of all survivors, because a node that was down during a skip has no record of it.
     const skipped = this.#survivors
       .flatMap(({ identity }) => identity.skipped ?? [])
       .filter(([skippedGroup]) => skippedGroup === group);
@@ -154,8 +154,8 @@ interface RankedReplica {
 }
 
 /**
- * Ranks the surviving replicas of a Raft group, whose logs are never merged. The most recent log by Raft's election
- * rule comes first; of equal logs, the one with the least to replay.
+ * Sorts a Raft group's surviving replicas, whose logs are never merged. The most up-to-date log by Raft's election rule
+ * comes first. Among equal logs, the one with the least to replay comes first.
  */
 export function rankReplicas<C extends RankedReplica>(replicas: readonly C[]): C[] {
   return replicas.toSorted(

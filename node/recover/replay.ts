@@ -1,4 +1,4 @@
-/** Applies the whole log of one surviving replica, committed or not, to the copy of its checkpoint. */
+/** Applies a surviving replica's whole log, including uncommitted entries, to the copy of its checkpoint. */
 import { forEachEntry } from '../raft/run.js';
 import { errorText, isContainable } from '../replicas/stop.js';
 import { operationNameOf } from '../services/explain.js';
@@ -9,14 +9,13 @@ import type { Environment } from '../world/world.js';
 import { OfflineMachine } from './offline-machine.js';
 import type { SurvivingReplica } from './survivor.js';
 
-/** Entries of lower kinds belong to Raft. */
+/** Entries of lower kinds belong to the consensus core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
 /** Changed rows are written to the state store once they exceed this size. */
 const DIRTY_BYTES_MAX = 16 << 20;
-/** If more entries throw, the cause is the replica's state and not the entries. */
+/** If more entries than this throw, the cause is the replica's state rather than the entries. */
 const FAULTY_ENTRIES_MAX = 16;
 
-/** An entry that threw an exception, and was skipped for that reason. */
 export interface FaultyEntry {
   readonly index: number;
   readonly operation: string;
@@ -24,15 +23,15 @@ export interface FaultyEntry {
 }
 
 export interface ReplayResult {
-  /** Describes the rows that the survivor's state store has now. */
+  /** The checkpoint that the survivor's state store holds after the replay. */
   readonly metadata: CheckpointMetadata;
   readonly machine: GroupMachine;
   readonly faultyEntries: readonly FaultyEntry[];
 }
 
 /**
- * `isSkipped`: true for an entry that an operator has skipped. `concord skip` needs a running majority, so any other
- * entry that throws is skipped here in the same way, and reported.
+ * `isSkipped` identifies the entries that an operator has skipped. Any other entry that throws is skipped in the same
+ * way and reported, because `concord skip` would need a running majority.
  * @throws if the checkpoint does not load, the log cannot be read, or too many entries throw
  */
 export async function replayReplica(
@@ -44,7 +43,7 @@ export async function replayReplica(
   const faultyEntries: FaultyEntry[] = [];
   let metadata = replica.checkpoint;
 
-  /** Returns false if the entry threw, which leaves the machine unusable. */
+  /** Returns false if the entry threw, which leaves the state machine unusable. */
   const apply = (machine: GroupMachine, entry: Buffer, position: LogPosition): boolean => {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) return true;
     if (isSkipped(position) || faultyEntries.some(({ index }) => index === position.index)) {
@@ -61,7 +60,7 @@ export async function replayReplica(
     }
   };
 
-  /** Continues from the last flush. Returns null if an entry threw. */
+  /** Replays from the last flush. Returns null if an entry threw. */
   const tryReplay = async (): Promise<GroupMachine | null> => {
     const offline = await OfflineMachine.load(env, survivor.store, group, metadata);
     const { machine } = offline;

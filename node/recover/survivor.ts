@@ -1,7 +1,4 @@
-/**
- * The data directory of a stopped node, which is only read. Replaying a log writes rows, so the state store is copied to
- * a scratch directory first.
- */
+/** Reads a stopped node's data directory without modifying it. Replay writes to a scratch copy of the state store. */
 import { constants } from 'node:fs';
 import { chmod, copyFile, mkdir, readdir, rm } from 'node:fs/promises';
 import { allGroupNames } from '../../protocol/groups.js';
@@ -23,36 +20,34 @@ import type { StateStore } from '../world/state-store.js';
 import type { Environment, FileError } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
 
-/** No checkpoint uses this space, so inspecting it only opens the state store. */
+/** No checkpoint uses this key space, so inspecting it only tests whether the state store opens. */
 const UNUSED_KEY_SPACE = 0;
 
-/** What a survivor has of one Raft group. */
 export interface SurvivingReplica {
   readonly survivor: Survivor;
   readonly group: string;
-  /** Has index 0 if the replica has no checkpoint. */
+  /** Its index is 0 if the replica has no checkpoint. */
   readonly checkpoint: CheckpointMetadata;
-  /** The log after the checkpoint, committed or not. */
+  /** The log after the checkpoint, including uncommitted entries. */
   readonly batches: readonly RecoveredBatch<RecoveredEntryBatch>[];
   readonly lastTerm: number;
   readonly lastIndex: number;
-  /** The newest configuration in the log. */
   readonly configuration: Configuration;
 }
 
 export class Survivor {
   readonly directory: string;
   readonly identity: Identity;
-  /** The undamaged replicas that have at least one entry, by group. */
+  /** The intact replicas that have at least one entry, by Raft group. */
   readonly replicas = new Map<string, SurvivingReplica>();
-  /** What cannot be used, and why. */
+  /** Messages that state which data is unusable, and why. */
   readonly problems: string[] = [];
   readonly #env: Environment;
   readonly #scratch: string;
   readonly #segments: SegmentFiles;
   #store: StateStore | null = null;
 
-  /** `scratch`: a directory that does not exist yet. */
+  /** `scratch` is the path of a directory that does not exist yet. */
   constructor(env: Environment, directory: string, identity: Identity, scratch: string) {
     this.directory = directory;
     this.identity = identity;
@@ -61,13 +56,13 @@ export class Survivor {
     this.#segments = new SegmentFiles(readOnlyFiles, `${directory}/log`);
   }
 
-  /** The copy of the state store. */
+  /** The scratch copy of the state store. */
   get store(): StateStore {
     if (this.#store === null) throw new Error(`the state store of ${this.directory} is not open`);
     return this.#store;
   }
 
-  /** Finds the replicas. Damage is recorded in `problems`. @throws for an unknown format or a missing permission */
+  /** Finds the replicas, and lists corruption in `problems`. @throws on an unknown format or a permission error */
   async open(): Promise<void> {
     const { shards, repairing } = this.identity;
     const groups = allGroupNames(shards).filter((group) => !repairing.includes(group));
@@ -77,7 +72,7 @@ export class Survivor {
     const checkpoints = readCheckpointMetadata(this.store);
     const recovered = await this.#readLog(checkpoints);
     if (recovered === null) return;
-    // Spaces that no head names hold snapshots that were not received completely.
+    // Allocate above all existing key spaces, because one without metadata can hold a partly received snapshot.
     let space = Math.max(
       UNUSED_KEY_SPACE,
       ...this.store.spaces(),
@@ -95,7 +90,6 @@ export class Survivor {
     }
   }
 
-  /** @throws StorageError ROT */
   async readEntryBatch({ segment, offset, length }: LogLocation): Promise<Buffer> {
     const bytes = await fromCallback<Buffer>((done) => this.#segments.read(segment, offset, length, done));
     const record = decodeRecord(bytes, segment, offset);
@@ -152,7 +146,7 @@ export class Survivor {
     if (store !== null) await new Promise<void>((resolve) => store.close(resolve));
   }
 
-  /** Returns null if the log is missing or corrupt. A torn last batch was never acknowledged, and is dropped. */
+  /** Returns null if the log is missing or corrupt. Drops a torn last write batch, which was never acknowledged. */
   async #readLog(
     checkpoints: ReadonlyMap<string, CheckpointMetadata>,
   ): Promise<RecoveredGroups<RecoveredEntryBatch> | null> {
@@ -179,7 +173,7 @@ export class Survivor {
   }
 }
 
-/** True if data is lost or corrupt. The operator can cure other errors, which therefore must not cost a replica. */
+/** True if the error means lost or corrupt data. An operator can fix other errors, so they must not cost a replica. */
 export function isDataLossError(error: unknown): boolean {
   return ['ROT', 'ENOENT', 'EIO'].includes((error as FileError).code ?? '');
 }

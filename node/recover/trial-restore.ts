@@ -1,4 +1,4 @@
-/** Proves that a backup restores: restores it into a scratch directory, and loads the result as a node would. */
+/** Verifies a backup by restoring it into a scratch directory and loading the result as a node would. */
 import type { BackupContents } from '../../protocol/backup.js';
 import { readChunks } from '../../protocol/backup-chunks.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -14,7 +14,7 @@ import type { Environment } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
 import { OfflineMachine } from './offline-machine.js';
 
-/** `data`: an empty directory, which the caller removes. @throws ConcordError LOCAL_FILE */
+/** `data` must be an empty directory, which the caller deletes afterwards. @throws ConcordError LOCAL_FILE */
 export async function trialRestore(env: Environment, from: string, data: string): Promise<BackupContents> {
   const restored = await restoreBackup(env, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
   if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);

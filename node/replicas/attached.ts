@@ -1,4 +1,4 @@
-/** For each session, the newest connection that carried one of its commands: outcomes of pending commands are sent there. */
+/** Maps each session to the newest connection that sent one of its commands, which receives its pending outcomes. */
 import type { Client } from '../network/client.js';
 
 export class SessionConnections {
@@ -8,17 +8,16 @@ export class SessionConnections {
     return this.#clients.get(session);
   }
 
-  /** A command of the session has arrived. A command from an older connection may be read after one from a newer connection. */
+  /** Keeps the newest connection, because a command from an older connection can be read after one from a newer one. */
   add(session: number, client: Client): void {
     if (client.number >= (this.get(session)?.number ?? 0)) this.#clients.set(session, client);
   }
 
-  /** The session has ended. */
   delete(session: number): void {
     this.#clients.delete(session);
   }
 
-  /** A connection is closed: nothing more is sent to it. */
+  /** Removes a closed connection from all sessions. */
   detach(client: Client): void {
     for (const [session, current] of this.#clients) if (current.number === client.number) this.#clients.delete(session);
   }

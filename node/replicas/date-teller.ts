@@ -1,49 +1,48 @@
 /**
- * Decides when a leader has to tell its group the date (services/dates.ts): before its first batch, and before any later batch whose dates would be wrong
- * otherwise. The date is that of a majority of clocks; when these no longer agree, it goes on by the leader's own monotonic clock. Free of I/O: it only
- * remembers what it told in its term.
+ * Decides when a leader must log the wall-clock time in its Raft group: before its first batch, and before any later
+ * batch whose timestamps would otherwise be wrong. The time comes from a majority of the members' clocks. If they no
+ * longer agree, it advances with the leader's monotonic clock. This module performs no I/O.
  */
 import { encodeTimestampEntry } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
 
-/** Dates may be wrong by less than this, ms. */
+/** The leader logs a new timestamp once the time derived from the last one is wrong by this much. */
 const ERROR_MS_MAX = 100;
 /**
- * If the clocks jump by more than this against the leader's monotonic clock, they were set, ms. Following a forward jump
- * would make dates early, so its limit is just above the error of a reading. Following a backward jump only delays them.
+ * A larger jump against the leader's monotonic clock means that the clocks were set. Following a forward jump would
+ * make deadlines fire early, so its limit is just above the sampling error. A backward jump only delays them.
  */
 const JUMP_FORWARD_MS = 850;
 const JUMP_BACK_MS = 60_000;
-/** If the spread of the clocks has shrunk by more than this, ms, the leader logs that without waiting for a batch. */
+/** If the clock uncertainty shrinks by more than this, the leader logs a timestamp without waiting for a batch. */
 const SPREAD_DECREASE_MS = 1000;
 
-/** A date that was told, and the counted time then; both ms. */
+/** A wall-clock time and the cluster time at the same instant, both in ms. */
 export interface ClockReading {
   readonly wall: number;
-  /** How much later than `wall` the true time can be. */
+  /** How much later than `wall` the true time can be, in ms. */
   readonly spread: number;
   readonly time: number;
 }
 
 export class TimestampProposer {
-  /** The term that all other fields are about. */
+  /** The Raft term for which this object's state is valid. */
   #term = 0;
-  /** Date of the majority when it was last known, minus monotonic time; undefined when it has not been known. */
+  /** The majority's last known wall-clock time minus the monotonic time. Undefined if it was never known. */
   #wallOffset: number | undefined;
-  /** The spread that belongs to `#ahead`. */
+  /** The uncertainty of `#wallOffset`, in ms. */
   #spread = 0;
   #lastProposed: ClockReading | undefined;
-  /** True when the next entry has to say that clocks were set: dates then go on from the last one by counted time. */
+  /** True if the next timestamp entry must flag a clock jump, so that time continues from the previous timestamp. */
   hasJumped = false;
 
-  /** True when nothing has been told in that term. */
   isFirstInTerm(term: number): boolean {
     return this.#lastProposed === undefined || term !== this.#term;
   }
 
   /**
-   * The date for the leader of `term`. Its `wall` is 0 if the date is unknown. `clocks`: the date of a majority (`wall`
-   * is 0 if there is none) and the counted time. `now`: the monotonic time.
+   * Returns the current timestamp for the leader of `term`, with `wall` 0 if the time is unknown. `clocks` is the
+   * majority's reading (`wall` is 0 if no majority agrees), and `now` is the monotonic time.
    */
   sample(term: number, clocks: ClockReading, now: number): ClockReading {
     if (term !== this.#term) {
@@ -59,7 +58,7 @@ export class TimestampProposer {
     }
     const offset = wall - now;
     const jump = offset - (this.#wallOffset ?? offset);
-    // A move within the spread is no jump: another clock has become known, and has outvoted the wrong one.
+    // A change within the uncertainty is not a jump: another clock has become known and has outvoted the wrong one.
     if (jump - this.#spread > JUMP_FORWARD_MS || -jump - spread > JUMP_BACK_MS) this.hasJumped = true;
     this.#wallOffset = offset;
     this.#spread = spread;
@@ -67,14 +66,14 @@ export class TimestampProposer {
   }
 
   /**
-   * True if an entry is needed even though no batch is waiting. `logged`: the spread in the group's last date entry.
-   * While that spread is too wide, dates can run slow, and a stop of the cluster is not counted in full.
+   * Returns true if a timestamp must be logged even without a waiting batch. While `loggedSpread`, the uncertainty in
+   * the last timestamp entry, is too wide, time can run slow and a cluster outage is not counted in full.
    */
   isUrgent(loggedSpread: number): boolean {
     return this.hasJumped || (this.#wallOffset !== undefined && loggedSpread - this.#spread > SPREAD_DECREASE_MS);
   }
 
-  /** True when the dates of a batch at that counted time would be wrong without an entry before it. */
+  /** Returns true if a batch proposed now would get wrong timestamps without a timestamp entry before it. */
   isEntryNeeded({ wall, spread, time }: ClockReading): boolean {
     const last = this.#lastProposed;
     if (last === undefined || this.hasJumped) return true;
@@ -84,20 +83,19 @@ export class TimestampProposer {
     );
   }
 
-  /** The entry that tells a date. Versions before 4 cannot express a spread, so they log such a date as unknown. */
+  /** Encodes a timestamp entry. Versions before 4 cannot express uncertainty, so they log such a time as unknown. */
   encodeEntry({ wall, spread }: ClockReading, version: number): Buffer {
     return spread > 0 && version < RULES_V4
       ? encodeTimestampEntry(0, this.hasJumped)
       : encodeTimestampEntry(wall, this.hasJumped, spread);
   }
 
-  /** That entry has been proposed: dates go on from there. */
   onProposed(reading: ClockReading): void {
     this.#lastProposed = reading;
     this.hasJumped = false;
   }
 
-  /** A batch had to go without such an entry, because some member would not understand it. What the batch dates must not come early. */
+  /** Called if an outdated member prevented a batch's timestamp entry. The batch's deadlines must not fire early. */
   onEntryOmitted(): void {
     this.hasJumped = true;
   }

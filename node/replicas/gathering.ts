@@ -1,51 +1,51 @@
 /**
- * How a leader gathers commands. Clients that are answered together may ask again together, a moment later. Two batches of them that take turns cost leader,
- * followers and disks nearly twice what one batch of all costs, and each waits for the sync of the other. So a batch waits until it has as many commands as
- * there were here at once: while the disk is busy with earlier ones anyway, and for a moment after that and after their answers.
+ * Decides how long a leader waits to fill a batch of commands. Clients that get their responses together tend to send
+ * their next commands together. Two alternating batches cost the leader, followers and disks nearly twice as much as
+ * one, and each waits for the other's sync. A batch therefore waits until it has as many commands as were recently in
+ * flight concurrently: while the disk is busy anyway, and briefly after the last sync or response.
  *
- * Commands that come by themselves, whatever was answered, only lose by that. It shows in two ways: the batch is not full in time, or others come while it is
- * under way. Then further batches leave at once, twice as many each time.
+ * Waiting only adds latency if commands arrive independently of responses. This shows as a batch that does not fill in
+ * time, or as more commands arriving while it is in flight. The next batches are then proposed immediately, and their
+ * number doubles with each wasted wait.
  */
 
-/** How long a batch waits after the last sync or answer, ms: the least, and as long as the last batch took, which is what waiting can save. */
+/** After the last sync or response, a batch waits the minimum plus the previous batch's latency, up to the maximum. */
 const WAIT_MS_MIN = 1;
 const WAIT_MS_MAX = 4;
-/** Of so many bytes a sync is the smaller part, and nothing more is gained. */
+/** A batch of this size does not wait, because the sync is then the smaller part of its cost. */
 const BATCH_BYTES_MAX = 256 << 10;
-/** A batch has waited in vain when more than this share of its size comes while it is under way. */
+/** A batch's wait was wasted if more than this fraction of its size arrives while it is in flight. */
 const LATE_FRACTION = 1 / 8;
-/** Most batches that leave at once after one that has waited in vain. */
+/** Maximum number of batches that are proposed without waiting after a wasted wait. */
 const SKIPPED_WAITS_MAX = 256;
 
-/** What a leader has in hand. */
+/** A leader's queued and in-flight commands. */
 export interface LeaderLoad {
-  /** The batch that is not proposed yet. */
+  /** The number of commands in the batch that has not been proposed yet. */
   readonly commands: number;
   readonly bytes: number;
-  /** Commands that are proposed and not answered. */
+  /** The number of commands that were proposed and have no response yet. */
   readonly inFlight: number;
-  /** Some of those wait for the disk of this node. */
+  /** True if some in-flight commands are waiting for this node's disk. */
   readonly isSyncing: boolean;
 }
 
 export class ProposalBatcher {
-  /** Until when the present batch waits at most, monotonic ms; Infinity while none does, or while it waits for the disk. */
+  /** When the current batch stops waiting, in monotonic ms. Infinity if no batch waits, or if it waits for the disk. */
   waitUntil = Number.POSITIVE_INFINITY;
-  /** When earlier commands last came nearer to their end, monotonic ms; Infinity until they are seen to be on the disk. */
+  /** When in-flight commands last made progress, in monotonic ms. Infinity until they are known to be on disk. */
   #lastProgressAt = Number.POSITIVE_INFINITY;
-  /** When the last batch left, monotonic ms, and how long after that the last answer came. */
   #proposedAt = 0;
   #lastLatency_ms = 0;
-  /** Most commands that were here at once, since they last failed to come in time. */
+  /** The batch size to wait for: the peak number of concurrent commands since a wait last timed out. */
   #targetSize = 0;
   #hasWaited = false;
-  /** Commands of the batch that has waited until it was full, until it is answered; else 0. */
+  /** The size of the in-flight batch if it filled up by waiting, otherwise 0. */
   #filledSize = 0;
-  /** Batches that leave at once after the last wait in vain, and how many of them are left. */
+  /** The number of batches that skip waiting after a wasted wait. */
   #skipCount = 0;
   #skipsLeft = 0;
 
-  /** True when the batch should wait for more commands. */
   shouldWait({ commands, bytes, inFlight, isSyncing }: LeaderLoad, now: number): boolean {
     this.#targetSize = Math.max(this.#targetSize, commands + inFlight);
     if (this.#filledSize > 0 && commands > this.#filledSize * LATE_FRACTION) this.#onWastedWait();
@@ -66,7 +66,6 @@ export class ProposalBatcher {
     return this.#hasWaited;
   }
 
-  /** The batch is proposed. */
   onProposed(now: number): void {
     this.#hasWaited = false;
     this.#proposedAt = now;
@@ -74,7 +73,6 @@ export class ProposalBatcher {
     this.waitUntil = Number.POSITIVE_INFINITY;
   }
 
-  /** A command has been answered. */
   onResponse(now: number): void {
     this.#lastProgressAt = now;
     this.#lastLatency_ms = now - this.#proposedAt;

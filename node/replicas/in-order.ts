@@ -1,16 +1,16 @@
 /**
- * Values by index, added and taken out in rising order: for example the clients that wait for an entry. It is a ring buffer, because a Map that is constantly
- * filled and emptied leaves old tables behind that refer to each other and to everything they held, and the garbage collector copies them all.
+ * A queue of values that are added and removed in log index order, such as the clients that wait for entries. It is a
+ * ring buffer, because a Map that is constantly filled and emptied leaves behind old hash tables that reference each
+ * other and their contents, all of which the garbage collector copies.
  */
 
-/** Slots at first: a power of 2. */
+/** The initial capacity of the ring buffer. Must be a power of 2. */
 const SLOTS_MIN = 64;
 
-/** A queue of values by index. Its owner has to limit its size. */
+/** The queue is unbounded, so its owner must limit its size. */
 export class IndexQueue<T> {
   #values: (T | undefined)[] = new Array<T | undefined>(SLOTS_MIN).fill(undefined);
   #indexes = new Float64Array(SLOTS_MIN);
-  /** Slot of the first value. */
   #firstSlot = 0;
   #size = 0;
   #lastIndex = Number.NEGATIVE_INFINITY;
@@ -19,7 +19,7 @@ export class IndexQueue<T> {
     return this.#size;
   }
 
-  /** Adds a value. Its index has to be above all that were added since the last `clear`. */
+  /** Adds a value. `index` must be higher than every index added since the last `clear`. */
   add(index: number, value: T): void {
     if (index <= this.#lastIndex)
       throw new Error(`log indexes must be added in increasing order, but ${index} came after ${this.#lastIndex}`);
@@ -31,7 +31,7 @@ export class IndexQueue<T> {
     this.#size++;
   }
 
-  /** Takes out the value with that index, undefined when there is none, and drops all values before it. */
+  /** Removes and returns the value at `index`, or undefined if there is none. Discards all values at lower indexes. */
   take(index: number): T | undefined {
     while (this.#size > 0 && (this.#indexes[this.#firstSlot] ?? 0) <= index) {
       const value = this.#values[this.#firstSlot];
@@ -44,7 +44,7 @@ export class IndexQueue<T> {
     return undefined;
   }
 
-  /** Takes everything out, in order. */
+  /** Removes all values and returns them in index order. */
   clear(): T[] {
     const values: T[] = [];
     for (let i = 0; i < this.#size; i++) {

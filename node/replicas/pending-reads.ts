@@ -1,14 +1,14 @@
-/** The reads that wait at one replica: first for a read index from the leader, then until that index is applied. */
+/** The reads that wait at one replica, first for a read index from the leader and then until that index is applied. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { ReadIndexResult } from '../raft/state.js';
 
 /** Maximum number of reads that wait at one node for one Raft group. */
 export const PENDING_READS_MAX = 65_536;
-/** Maximum wait until the read index is applied, ms. A replay can take long, and another node can answer sooner. */
+/** Limits the wait for a read index to be applied, because a replay can be slow and another node can respond sooner. */
 const CATCH_UP_MS_MAX = 200;
 
-/** Called once: with null if the read can be answered from applied state, otherwise with the reason why not. */
+/** Called once, with null if the read can be served from the applied state, and otherwise with an error. */
 export type ReadCallback = (error: ConcordError | null) => void;
 
 interface PendingRead {
@@ -18,7 +18,7 @@ interface PendingRead {
 
 interface ConfirmedRead extends PendingRead {
   readonly index: number;
-  /** True if `deadline` is the client's own, so no time is left to retry on another node. */
+  /** True if `deadline` is the client's own, so that no time is left to retry on another node. */
   readonly isClientDeadline: boolean;
 }
 
@@ -30,19 +30,18 @@ interface ReadSource {
 
 export interface PendingReadsHost {
   now(): number;
-  /** Returns a number that no earlier read index request has used. */
+  /** Returns a unique ID for a read index request. */
   nextContext(): number;
-  /** Returns the number of the next heartbeat round. */
   nextHeartbeatRound(): number;
 }
 
 export class PendingReads {
   readonly #replica: ReadSource;
   readonly #host: PendingReadsHost;
-  /** The reads of this loop iteration. They share one read index request. */
+  /** The reads that arrived in this loop iteration. They share one read index request. */
   #incoming: PendingRead[] = [];
   #isUrgent = false;
-  /** The reads that wait for a read index, by the context of the request. */
+  /** The reads that wait for a read index, by the ID (context) of the read index request. */
   readonly #requested = new Map<number, readonly PendingRead[]>();
   #requestedCount = 0;
   #confirmed: ConfirmedRead[] = [];
@@ -61,7 +60,7 @@ export class PendingReads {
     return this.#incoming.length > 0;
   }
 
-  /** When to call `expire`, monotonic ms. Can be earlier than necessary. */
+  /** The monotonic time at which to call `expire`. Can be earlier than necessary. */
   get deadline(): number {
     return this.#nextExpiryAt;
   }

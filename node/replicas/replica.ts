@@ -1,6 +1,6 @@
 /**
- * One replica of a group as a whole: its consensus core, its state machine, and the clients that wait for commands and reads. When its node does not lead, it
- * only answers NOT_LEADER: the caller knows who leads (requests/redirects.ts).
+ * One replica of a Raft group: its consensus core, its state machine, and the clients that wait for commands and reads.
+ * If this node is not the leader, the replica only returns NOT_LEADER, and the caller redirects the client.
  */
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -31,38 +31,34 @@ import { isForegroundOperation, longestWaits, type SlowCommand } from './slow-co
 import { createReplicaStop, isContainable, replicaStoppedError } from './stop.js';
 import { CacheNotifier } from './watchers.js';
 
-/** Entries that are applied in one turn. The rest waits for the next turn, so that heartbeats get through during a long replay. */
+/** Limits the entries applied per loop iteration, so that heartbeats are still handled during a long replay. */
 const APPLY_ENTRIES_MAX = 4096;
-/** Entries that are applied between two looks at the clock. */
 const ENTRIES_PER_CLOCK_CHECK = 256;
-/** Bytes of runs that are read from disk at once to be applied. A single run may be larger, and the log limits their number. */
+/** Limits the entry batches read from disk in one step to be applied. A single batch can be larger than this. */
 const LOAD_BYTES_MAX = 1 << 20;
 /**
- * Least delay before an entry is proposed only because time has passed, ms: cluster time advances in steps, and a leader that transfers its leadership takes no
- * proposals.
+ * Minimum delay before a tick (an entry that only advances time) is proposed, because cluster time advances in steps
+ * and a leader accepts no proposals during a leadership transfer.
  */
 const TICK_MS_MIN = 10;
-/** How the outcomes of commands are counted. */
 const OUTCOME_COUNTERS = {
   result: REQUEST_OUTCOMES.done,
   refusal: REQUEST_OUTCOMES.refused,
   pending: REQUEST_OUTCOMES.pending,
 } as const;
 const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
-/** The version of entries that introduced dates. */
 const TIMESTAMPS_VERSION = 3;
-/** Entries of lower kinds belong to the core. */
+/** Log entry kinds below this number belong to the Raft core. */
 const FIRST_APPLICATION_KIND = 16;
 
-/** The client that waits for a proposal. `session` is 0 when the command has none. */
+/** A client that waits for the outcome of a proposed command. `session` is 0 if the command has no session. */
 export interface CommandWaiter {
   readonly client: Client;
   readonly correlation: number;
   readonly session: number;
   readonly operation: number;
-  /** When the command arrived, monotonic ms. */
   readonly arrivedAt: number;
-  /** Tells the client that its command was not proposed; or, if the error is indefinite, that the outcome is unknown. */
+  /** Fails the command. If the error is definite, it was not proposed. Otherwise its outcome is unknown. */
   reject(error: ConcordError): void;
 }
 
@@ -71,39 +67,34 @@ interface QueuedProposal {
   readonly waiter: CommandWaiter | null;
 }
 
-/** What a replica reports to the modules in integrity/, and asks of them. */
+/** The callbacks through which a replica uses the node's integrity checks. */
 export interface IntegrityHooks {
-  /** The replica has stopped. `error` is the exception, if there was one. */
+  /** Called when the replica has stopped. `error` is the exception that caused the stop, if any. */
   onStopped(replica: Replica, error: unknown): void;
   /** Reports an exception that has not changed any state. */
   reportException(action: string, error: unknown): void;
-  /** True if an operator has skipped that entry. */
   isSkipped(group: string, position: LogPosition): boolean;
-  /** The replica has just applied a digest entry. */
   onDigestEntryApplied(replica: Replica, position: LogPosition): void;
-  /** Fault injection: see `GroupMachine.afterOperation`. */
+  /** A fault injection hook that the state machine calls after each operation. */
   readonly afterOperation?: ((operation: number) => void) | undefined;
 }
 
-/** What a replica needs from its node. */
 export interface ReplicaHost extends PendingReadsHost {
-  /** Reads a run's bytes from its place on disk. `done` is not called if that part of the log was removed. */
+  /** Reads an entry batch from its location on disk. `done` is not called if that part of the log was removed. */
   readBatch(location: unknown, done: (bytes: Buffer) => void): void;
   wake(): void;
-  /** The date by the clocks of a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
+  /** Returns the majority's wall-clock time in ms since 1970, 0 if unknown, or undefined if it may be known soon. */
   wall(raft: RaftGroup): number | undefined;
-  /** How much later than `wall` the true time can be, ms. Default: 0. */
+  /** Returns how much later than `wall` the true time can be, in ms. Default: 0. */
   spread?(raft: RaftGroup): number;
-  /** A member that is not known to understand entries of that version, or ''. */
+  /** Returns a member that is not known to support log entries of `version`, or '' if there is none. */
   findOutdated(raft: RaftGroup, version: number): string;
-  /** An entry has been applied. */
   onApplied(replica: Replica, applied: ApplyResult): void;
-  /** Events for stopped replicas and comparisons. */
   readonly integrity?: IntegrityHooks | undefined;
   readonly self: string;
-  /** How long a message to a member and its answer take together, ms. */
+  /** Returns the round-trip time to a member, in ms. */
   roundTripTime(member: string): number;
-  /** Those of all groups of the node. */
+  /** The slowest recent commands of all Raft groups on this node. */
   readonly slowest: SlowestItems<SlowCommand>;
 }
 
@@ -115,23 +106,22 @@ export class Replica {
   readonly #host: ReplicaHost;
   #hasCaughtUp = false;
   #applied: number;
-  /** Bytes of the runs that were applied since this node was started. */
+  /** Total size of the entry batches applied since the node started. */
   appliedBytes = 0;
-  /** True while the state machine gets another state: then the replica applies and answers nothing. */
+  /** True while the state is being replaced. The replica then applies no entries and serves no reads. */
   #isLoadingState = false;
-  /** Set while the replica applies no new entries, answers no reads and accepts no proposals. */
+  /** Set while the replica is stopped. It then applies no new entries, serves no reads and accepts no proposals. */
   #stop: ReplicaStop | null = null;
-  /** The last entry that a discarded state had. Until the machine has replayed up to it, its state must not be used. */
+  /** The applied index of a discarded state. The new state is unusable until it is replayed to this index. */
   #replayTo = 0;
-  /** No entry is applied before this monotonic time, ms; 0 if there is no pause. */
+  /** No entry is applied before this monotonic time. 0 if the replica is not paused. */
   #pausedUntil = 0;
-  /** Runs that are being read from disk to be applied. */
   #loadingBatches = new Set<EntryBatch>();
-  /** While true, proposals stay queued and no entry lets time pass (leader/revoker.ts). */
+  /** While true, proposals stay queued and no tick is proposed. A new leader sets this while it checks permissions. */
   holdsProposals = false;
   #queue: QueuedProposal[] = [];
   #queuedBytes = 0;
-  /** By index, the client that waits for the entry. All were proposed since this node has led. */
+  /** The client that waits for each log index. All of these entries were proposed in the current leadership. */
   readonly #waiters = new IndexQueue<CommandWaiter>();
   readonly #connections = new SessionConnections();
   readonly #cacheNotifier: CacheNotifier;
@@ -140,7 +130,7 @@ export class Replica {
   readonly #batcher = new ProposalBatcher();
   #wasLeader = false;
 
-  /** `applied`: the last entry that the machine has applied, or will have got from a checkpoint. */
+  /** `applied` is the last index that the state machine has applied, or will have after loading its checkpoint. */
   constructor(raft: RaftGroup, machine: GroupMachine, applied: number, counts: ReplicaCounts, host: ReplicaHost) {
     this.raft = raft;
     this.#cacheNotifier = new CacheNotifier(raft.id);
@@ -157,13 +147,13 @@ export class Replica {
     return Math.max(this.#applied, this.#replayTo);
   }
 
-  /** True when the replica has had an event that the end of the turn has to deal with. */
+  /** True if the replica has work for the end of the loop iteration. */
   get hasWork(): boolean {
     const hasRequests = this.#queue.length > 0 || this.reads.hasNew;
     return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit;
   }
 
-  /** Commands that were proposed and not answered. */
+  /** The number of commands that were proposed and have no response yet. */
   get commandsWaiting(): number {
     return this.#waiters.size;
   }
@@ -172,7 +162,7 @@ export class Replica {
     return this.reads.size;
   }
 
-  /** Cluster time now, ms. */
+  /** The current cluster time, in ms. */
   get time(): number {
     return this.raft.clusterTimeAt(this.#host.now());
   }
@@ -182,21 +172,21 @@ export class Replica {
   }
 
   /**
-   * A member that could not follow the log if it had entries of that version, or ''. While a cluster is updated node by node, nodes of the older release would
-   * stop at the first entry that they do not know, and the group with them. When the group's state already needs the newer version, older nodes cannot follow
-   * anyway: then refusing would only delay the others.
+   * Returns a member that could not replicate entries of `version`, or ''. During a rolling upgrade, older nodes would
+   * stop at the first entry that they do not support, and could stop the Raft group. If the group's state already needs
+   * the newer version, this returns '', because older nodes cannot follow anyway.
    */
   findOutdated(version: number): string {
     const member = version === 1 ? '' : this.#host.findOutdated(this.raft, version);
     return member === '' || this.#machine.rowsVersion > version ? '' : member;
   }
 
-  /** `machine` is about to get the state as of another entry. */
+  /** Suspends the replica while `machine` is loaded with the state at another log index. */
   suspend(machine: GroupMachine): void {
     this.#isLoadingState = true;
     this.#machine = machine;
     this.#injectFaults();
-    // What is being read for the old machine may have been removed from the log: then it never arrives.
+    // Reads for the old state machine never complete if their part of the log has been removed.
     this.#loadingBatches = new Set();
   }
 
@@ -212,19 +202,18 @@ export class Replica {
     return this.#hasCaughtUp;
   }
 
-  /** The entry as of which the state may be read; 0 while it is being replaced. */
+  /** The log index at which the state can be read, or 0 while the state is being replaced. */
   get readableIndex(): number {
     return this.suspended ? 0 : this.#applied;
   }
 
-  /** The state machine has the state as of `index`. */
+  /** Resumes the replica after the state machine has loaded the state at `index`. */
   resume(index: number): void {
     this.#isLoadingState = false;
     this.#applied = index;
     this.#host.wake();
   }
 
-  /** Why the replica is stopped; null if it is not. */
   get stopped(): ReplicaStop | null {
     return this.#stop;
   }
@@ -242,7 +231,7 @@ export class Replica {
     this.#host.wake();
   }
 
-  /** Stops the replica because of an exception outside of an entry. Rethrows errors that must stop the node. */
+  /** Stops the replica after an exception outside of a log entry. Rethrows errors that must stop the whole node. */
   fail(cause: 'rows' | 'state', error: unknown): void {
     if (!isContainable(error)) throw error;
     this.suspend(this.#machine);
@@ -252,24 +241,23 @@ export class Replica {
     );
   }
 
-  /** Ends a stop, because the state was replaced or the entry is skipped. */
+  /** Restarts a stopped replica after its state was replaced or the failed entry was skipped. */
   restart(): void {
     this.#stop = null;
     this.#host.wake();
   }
 
-  /** Applies no entries until that monotonic time, ms. 0 ends the pause. */
+  /** Applies no entries until the monotonic time `until`. Pass 0 to end the pause. */
   pause(until: number): void {
     this.#pausedUntil = until;
     this.#host.wake();
   }
 
-  /** The last entry that may be applied now. */
+  /** The highest log index that can be applied now. */
   get #applyLimit(): number {
     return this.#stop === null ? this.raft.commit : this.#replayTo;
   }
 
-  /** True while the state is complete and follows the log. */
   get #isRunning(): boolean {
     return this.#stop === null && !this.suspended;
   }
@@ -277,11 +265,11 @@ export class Replica {
   #injectFaults(): void {
     const inject = this.#host.integrity?.afterOperation;
     if (inject === undefined) return;
-    // Entries that are replayed were applied before the fault was injected.
+    // Do not inject faults into replayed entries, which were first applied before the fault was set.
     this.#machine.afterOperation = (operation) => this.suspended || inject(operation);
   }
 
-  /** Queues a proposal for the end of the turn. */
+  /** Queues a proposal until the end of the loop iteration. */
   propose(proposal: Proposal, waiter: CommandWaiter | null): void {
     if (this.#stop !== null) {
       if (waiter !== null) this.#rejectWaiter(waiter, replicaStoppedError(this.raft.id, this.#stop, true));
@@ -293,27 +281,26 @@ export class Replica {
     this.#host.wake();
   }
 
-  /** Queues proposals before all others. */
   proposeFirst(proposals: readonly Proposal[]): void {
     this.#queue.unshift(...proposals.map((proposal) => ({ proposal, waiter: null })));
     for (const { payload } of proposals) this.#queuedBytes += payload.length;
   }
 
-  /** A command has been proposed. Caches that hold lines which it needs are told before it is committed, so that they give them back meanwhile. */
+  /** Recalls the cache lines that a proposed command needs, so that caches relinquish them while it is replicated. */
   recallLinesEarly(command: ProposedCommand): void {
     if (this.raft.isLeader && this.#isRunning) this.#cacheNotifier.notify(this.#machine.predictNotices(command));
   }
 
   /**
-   * Calls `done` when a read that arrived now may be answered; or with OVERLOADED, DEADLINE or NOT_LEADER when it could not be confirmed. When it is not
-   * urgent, the heartbeats that are due anyway confirm it.
+   * Calls `done` once a read that arrives now can be served, or with OVERLOADED, DEADLINE or NOT_LEADER if it cannot be
+   * confirmed. A read that is not urgent waits for the next regular heartbeat round.
    */
   confirmRead(deadline: number, done: ReadCallback, isUrgent = true): void {
     const { id, isLeader } = this.raft;
     if (this.reads.size >= PENDING_READS_MAX)
       done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${id}: retry shortly`));
     else if (this.#stop !== null) done(replicaStoppedError(id, this.#stop, true));
-    // A read is sent to the leader if no other node can answer it. Any other read is faster on another replica.
+    // Only the leader queues reads while suspended, as their last resort. Other reads are faster on another replica.
     else if (this.suspended && !isLeader)
       done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${id} yet`));
     else {
@@ -322,7 +309,7 @@ export class Replica {
     }
   }
 
-  /** Answers a read from applied state. False when the state machine refused the read. */
+  /** Serves a read from the applied state. Returns false if the state machine rejected the read. */
   serveRead(client: Client, request: MessageOf<'read'>): boolean {
     const wall = this.#host.wall(this.raft) ?? 0;
     const spread = this.#host.spread?.(this.raft) ?? 0;
@@ -333,10 +320,7 @@ export class Replica {
     return true;
   }
 
-  /**
-   * Has the reads of this turn confirmed, and proposes everything that was queued in it as one batch. Adds an entry if only the passing of time makes something
-   * due.
-   */
+  /** Requests a read index for new reads, and proposes the queued commands as one batch, with a tick if one is due. */
   flush(): void {
     this.reads.requestIndex();
     if (this.holdsProposals || this.#isWaitingForClocks()) return;
@@ -378,7 +362,7 @@ export class Replica {
           ? new ConcordError('NO_LEADER', `Raft group ${this.raft.id} is transferring leadership`)
           : new ConcordError('NOT_LEADER');
     for (const { waiter } of queue) if (waiter !== null) this.#rejectWaiter(waiter, error);
-    // No client retries a revocation, and later commands must not overtake it.
+    // Requeue revocations, because no client retries them and later commands must not overtake them.
     if (this.raft.isLeader) this.proposeFirst(queue.filter(isRevocation).map(({ proposal }) => proposal));
   }
 
@@ -389,7 +373,7 @@ export class Replica {
     return { commands: this.#queue.length, bytes: this.#queuedBytes, inFlight, isSyncing };
   }
 
-  /** Role, term or leader have changed. When this node has lost its leadership, clients that wait are told at once. */
+  /** Handles a change of role, term or leader. If this node has lost leadership, waiting commands fail immediately. */
   onRaftStateChange(): void {
     const leads = this.raft.isLeader;
     if (this.#wasLeader && !leads) this.#failAllWaiters(new ConcordError('NOT_LEADER', undefined, { definite: false }));
@@ -403,7 +387,7 @@ export class Replica {
     this.#isTickInFlight = false;
   }
 
-  /** Monotonic time at which this replica wants a turn: for the deadline of a read, or because cluster time makes something due. */
+  /** Returns the monotonic time at which this replica next has work, such as a read timeout or a tick. */
   deadline(): number {
     let { deadline } = this.reads;
     if (this.raft.isLeader && !this.#isTickInFlight && this.#isRunning) {
@@ -415,18 +399,18 @@ export class Replica {
     return this.#pausedUntil > this.#host.now() ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
-  /** A connection is closed: nothing more is sent to it. */
+  /** Stops sending outcomes and recalls to a closed connection. */
   detach(client: Client): void {
     this.#connections.detach(client);
     this.#cacheNotifier.detach(client);
   }
 
-  /** Applies nothing in this turn. Entries that arrive meanwhile are read back when they can be applied. */
+  /** Applies nothing in this loop iteration. Entries that arrive are read back from disk once they can be applied. */
   deferApply(): void {
     this.raft.evictUnapplied();
   }
 
-  /** Applies committed entries until `until`, monotonic ms. Returns true when more are left for another turn. */
+  /** Applies committed entries until the monotonic time `until`. Returns true if more entries remain. */
   apply(until: number): boolean {
     if (this.#isLoadingState) {
       this.deferApply();
@@ -470,7 +454,7 @@ export class Replica {
     );
   }
 
-  // Reads the run at `index`, and the next ones that are not in memory either: so a log of many small runs is soon applied.
+  // Also loads the following batches that are not in memory, so that a log of many small batches is applied quickly.
   #loadFrom(index: number): void {
     const { missing } = this.raft.log.slice(index, LOAD_BYTES_MAX, 1);
     const loading = new Set(missing);
@@ -491,11 +475,11 @@ export class Replica {
     const applied = this.#execute(entry, position);
     if (applied === undefined) return;
     this.#applied = position.index;
-    // A replayed entry has had all its effects outside of the state machine.
+    // A replayed entry has already had all its effects outside the state machine.
     if (position.index <= this.#replayTo) return;
     this.#isTickInFlight = false;
     if (entry[0] === ENTRY_KINDS.digest) this.#host.integrity?.onDigestEntryApplied(this, position);
-    // Tell the client that waited for a lock first: it can go on, while the other one only learns that the lock was given back.
+    // Notify a client that was granted a lock first, because it is blocked, unlike the client that released the lock.
     if (this.#wasLeader)
       for (const settled of applied.settled) {
         this.#pushOutcome(settled.session, settled.lane, position, settled.outcome);
@@ -520,13 +504,13 @@ export class Replica {
     waiter?.client.flushIfIdle();
   }
 
-  /** Applies an entry to the state machine. Returns undefined if that threw, which stops the replica. */
+  /** Applies an entry to the state machine. If that throws, stops the replica and returns undefined. */
   #execute(entry: Buffer, position: LogPosition): ApplyResult | undefined {
     const isSkipped = this.#host.integrity?.isSkipped(this.raft.id, position) === true;
     try {
       return isSkipped ? this.#machine.skipEntry(entry, position) : this.#machine.applyEntry(entry, position);
     } catch (error) {
-      // Skipping cannot cure an entry that is skipped already, and must not undo one that has succeeded before.
+      // Skipping is no remedy for an entry that is already skipped, and must not undo one that has succeeded before.
       if (isSkipped || position.index <= this.#replayTo || !isContainable(error)) this.fail('state', error);
       else {
         this.suspend(this.#machine);
@@ -591,13 +575,13 @@ export class Replica {
     return { kind: 'reply', correlation, group: this.raft.id, term, index, ok, result };
   }
 
-  /** On a leader: the cluster time at which an entry is wanted, ms, or Infinity. */
+  /** On the leader: returns the cluster time in ms at which the next tick is needed, or Infinity. */
   #nextTickAt(): number {
     const { time } = this;
     const machine = this.#machine;
     const { wall, spread } = this.#sampleClock();
-    // An entry is wanted at once in two cases. Without a first date, dates do not count stops. And when clocks were set, dates follow them until an entry says
-    // so.
+    // A timestamp entry is needed immediately in two cases. Until the first one, deadlines do not count outages. After
+    // the clocks were set, deadlines follow the jump until an entry records it.
     const needsTimestamp = machine.timeline.hasTimestamp
       ? this.#timestamps.isUrgent(machine.timeline.spread)
       : machine.hasWallClockDeadline && this.findOutdated(TIMESTAMPS_VERSION) === '';
@@ -609,26 +593,25 @@ export class Replica {
     }
   }
 
-  /** True when time alone has made something due, and no proposed entry covers it. */
+  /** Returns true if a deadline has passed and no proposed entry will process it. */
   #isTickDue(): boolean {
     if (!this.raft.isEstablishedLeader || this.#isTickInFlight || !this.#isRunning || this.#applied < this.raft.commit)
       return false;
     return this.#nextTickAt() <= this.time;
   }
 
-  /** On a leader: the date according to the clocks of a majority, ms since 1970; 0 when it is not known. */
+  /** On the leader: the majority's wall-clock time in ms since 1970, or 0 if it is unknown. */
   get wall(): number {
     return this.#sampleClock().wall;
   }
 
-  /** On a leader: the present date and cluster time. */
   #sampleClock(): ClockReading {
     const { raft, time } = this;
     const clocks = { wall: this.#host.wall(raft) ?? 0, spread: this.#host.spread?.(raft) ?? 0, time };
     return this.#timestamps.sample(raft.term, clocks, this.#host.now());
   }
 
-  /** True while this leader has proposed nothing yet, and would know in a moment how long the cluster was stopped. */
+  /** Returns true while a new leader delays its first proposal to learn how long the cluster was down. */
   #isWaitingForClocks(): boolean {
     const { raft } = this;
     if (!raft.isLeader || !this.#timestamps.isFirstInTerm(raft.term) || this.#host.wall(raft) !== undefined)
@@ -636,11 +619,11 @@ export class Replica {
     return this.findOutdated(TIMESTAMPS_VERSION) === '';
   }
 
-  /** The date that has to be told before a batch, so that its dates are right; undefined when none is needed. */
+  /** Returns the timestamp that must be logged before the next batch, or undefined if none is needed. */
   #timestampForBatch(isTickDue: boolean): ClockReading | undefined {
     if (!this.raft.isLeader) return undefined;
     const reading = this.#sampleClock();
-    // The date entry also carries the switch to the newest rules.
+    // The timestamp entry also switches the Raft group to the newest rules version.
     const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.findOutdated(RULES_V4) === '';
     if (!isTickDue && !isSwitchDue && !this.#timestamps.isEntryNeeded(reading)) return undefined;
     if (this.findOutdated(TIMESTAMPS_VERSION) === '') return reading;
@@ -649,7 +632,7 @@ export class Replica {
   }
 }
 
-/** Turns an entry's bytes into a proposal: the kind byte comes first in the log too. `version`: the version of entries that introduced this entry. */
+/** Converts an encoded entry, which starts with its kind byte. `version` is the entry version that introduced it. */
 export function toProposal(entry: Buffer, version = 1): Proposal {
   return { kind: entry[0] ?? 0, payload: entry.subarray(1), version };
 }

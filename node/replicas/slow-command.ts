@@ -1,39 +1,37 @@
-/** A command that took long, and whom its leader waited for meanwhile. */
+/** Describes a slow command, and attributes its latency to what the leader was waiting for. */
 import type { SlowWait } from '../../protocol/node-state.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { breakDownEntry } from '../../protocol/waits.js';
 import type { EntryTimes } from '../raft/view.js';
 
 export interface SlowCommand {
-  /** As `log` explains it. */
+  /** The command as the `log` command describes it. */
   readonly command: string;
   readonly group: string;
   readonly index: number;
   readonly session: number;
-  /** When it was answered, monotonic ms, and how long that took. */
+  /** When the response was sent, in monotonic ms. `ms` is the command's latency. */
   readonly at: number;
   readonly ms: number;
-  /** What it waited for, the longest first; `ms` of each. */
+  /** What the command waited for, longest wait first. */
   readonly waits: readonly SlowWait[];
 }
 
-/** Parts that are told of one command. */
 const REPORTED_WAITS_MAX = 3;
 
-/** Commands by which clients and caches keep order: nobody waits for them. */
+/** Housekeeping commands of clients and caches, for which no application waits. */
 const HOUSEKEEPING = /^(?:session|lane)\.|^lock\.news$|^line\.(?:watch|give|recover|save)$/;
 const FOREGROUND_OPERATIONS: ReadonlySet<number> = new Set(
   Object.entries(OPERATIONS).flatMap(([name, { number }]) => (HOUSEKEEPING.test(name) ? [] : [number])),
 );
 
-/** True for a command whose answer somebody waits for. */
 export function isForegroundOperation(operation: number): boolean {
   return FOREGROUND_OPERATIONS.has(operation);
 }
 
 /**
- * What a leader waited for between the arrival of a command and its answer. `trip`: how long a heartbeat takes to a member and back. What a member took longer
- * than that for its answer was its disk.
+ * Breaks down a command's latency on the leader. `roundTrip` returns a member's heartbeat round-trip time. Any
+ * additional time that a member took to acknowledge the entry is attributed to its disk.
  */
 export function longestWaits(
   leader: string,

@@ -1,4 +1,4 @@
-/** Which exceptions stop only one replica or request, and how a stopped replica describes itself. */
+/** Decides which exceptions stop only one replica or request, and describes why a replica has stopped. */
 import { ConcordError } from '../../protocol/errors.js';
 import { clipText } from '../../protocol/fields.js';
 import type { ReplicaStop } from '../../protocol/node-state.js';
@@ -6,10 +6,10 @@ import { InvariantError } from '../raft/types.js';
 import type { LogPosition } from '../services/machine.js';
 import { StorageError } from '../storage/errors.js';
 
-/** The message of an exception is truncated to this many characters in status and errors. The node's log has all of it. */
+/** Exception messages are truncated to this length in status and errors. The node's log has the full text. */
 const ERROR_LENGTH_MAX = 200;
 
-/** False for disk errors, corruption and violated Raft invariants: after those, no Raft group on the node can be trusted. */
+/** Returns false for disk errors, corruption and violated Raft invariants, which make the whole node untrustworthy. */
 export function isContainable(error: unknown): boolean {
   if (error instanceof ConcordError) return true;
   // The operating system reports codes such as EIO, and LMDB reports numbers.
@@ -31,7 +31,7 @@ export function createReplicaStop(
   return { cause, index, term, operation, error: errorText(error) };
 }
 
-/** The error for requests to a stopped replica. Clients of every release retry NO_LEADER, also on other nodes. */
+/** Creates the error for requests to a stopped replica. Clients of every release retry NO_LEADER on other nodes. */
 export function replicaStoppedError(group: string, { index, operation }: ReplicaStop, definite: boolean): ConcordError {
   const entry = `entry ${index}${operation === '' ? '' : ` (${operation})`}`;
   const message = `the replica of ${group} is stopped at ${entry} by a software fault: run \`concord health\``;

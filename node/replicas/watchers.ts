@@ -1,4 +1,4 @@
-/** Tells caches which lines they have to give back. Each cache is told on the connection on which it last sent `line.watch`. */
+/** Sends cache line recalls to caches, each on the connection on which that cache last sent `line.watch`. */
 import { LIMITS } from '../../protocol/limits.js';
 import type { Client } from '../network/client.js';
 import type { CacheNotice, CacheNotices } from '../services/machine.js';
@@ -12,13 +12,13 @@ export class CacheNotifier extends SessionConnections {
     this.#group = group;
   }
 
-  /** A cache has sent `line.watch`. The answer has the first part of its notices; the others follow at once. */
+  /** Handles `line.watch`. The response contains the first page of the cache's notices, and this pushes the rest. */
   watch(session: number, client: Client, { recalls, orphans }: CacheNotices): void {
     this.add(session, client);
     this.#push(session, recalls.slice(LIMITS.recalls_max), orphans.slice(LIMITS.recalls_max));
   }
 
-  /** Tells caches what an entry has changed: one message for each cache, unless there is too much for one. */
+  /** Sends the notices that a log entry has produced, in one message per cache unless they exceed the limit. */
   notify(notices: readonly CacheNotice[]): void {
     if (notices.length === 0) return;
     const bySession = new Map<

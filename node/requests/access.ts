@@ -1,4 +1,4 @@
-/** Whether a client may have what it asks for. Whoever showed the certificate of a node may, and everybody where there are none. */
+/** Authenticates and authorizes clients. Clients with a node's certificate, and clusters without TLS, are exempt. */
 import { ConcordError } from '../../protocol/errors.js';
 import { formatRequirement } from '../../protocol/rights.js';
 import { hashSecret, parseSecret } from '../../protocol/secret.js';
@@ -8,9 +8,9 @@ import type { SessionService } from '../services/sessions.js';
 import { findMissingPermission } from '../services/users/rights.js';
 import type { User, UserService } from '../services/users/users.js';
 
-/** State of `c`, as far as this node has applied it. */
+/** The users and sessions of group `c`, as far as this node has applied its log. */
 export interface AccessState {
-  /** Up to this index. */
+  /** The log index of group `c` up to which `users` and `sessions` are current. */
   readonly knownIndex: number;
   readonly users: UserService;
   readonly sessions: SessionService;
@@ -20,12 +20,12 @@ export function accessStateOf({ coordination, users, sessions }: Groups): Access
   return { knownIndex: coordination.readableIndex, users, sessions };
 }
 
-/** So long others may take to say what this node has not heard yet, ms. */
+/** How long a login waits for this node to catch up with group `c`. */
 const CATCH_UP_MS_MAX = 2000;
 
 /**
- * A user who was made a moment ago may not have come here yet: before a secret is refused, `c` is asked once. What is wrong with it is not told, so nobody
- * learns which users there are.
+ * This node may not know a newly created user yet, so it catches up with group `c` once before it rejects a secret. The
+ * error gives no reason, so that it does not reveal which users exist.
  */
 export function logIn(groups: Groups, now: number, secret: Buffer, done: (result: Login | ConcordError) => void): void {
   const user = parseSecret(secret.toString())?.user;
@@ -40,14 +40,14 @@ export function logIn(groups: Groups, now: number, secret: Buffer, done: (result
   else groups.coordination.confirmRead(now + CATCH_UP_MS_MAX, (error) => done(error ?? (isKnown() ? login : failed)));
 }
 
-/** For each login, the row of its user in which its secret was last found. */
+/** For each login, the user row against which its secret was last verified. */
 const verifiedRows = new WeakMap<Login, User>();
 
-/** LOGIN_FAILED if the user was removed. STOPPING, which makes a client reconnect, if only the secret was forgotten. */
+/** Returns `LOGIN_FAILED` if the user was removed, or `STOPPING` (the client reconnects) if only the secret was. */
 export function checkLogin({ users, knownIndex }: AccessState, login: Login): ConcordError | null {
   const { user, hash } = login;
   const row = users.find(user);
-  // Every change replaces the row, so the hashes need to be compared only once per change.
+  // Every change replaces the user's row, so the secret's hash needs to be compared only once per change.
   if (row !== undefined && verifiedRows.get(login) === row) return null;
   if (row === undefined) return userRemovedError(user, knownIndex);
   if (!users.verifySecret(user, hash))
@@ -56,7 +56,6 @@ export function checkLogin({ users, knownIndex }: AccessState, login: Login): Co
   return null;
 }
 
-/** Why the user's present permissions do not cover the request, or null. */
 export function checkPermissions(
   { knownIndex, users, sessions }: AccessState,
   user: string,
@@ -69,7 +68,7 @@ export function checkPermissions(
       'FORBIDDEN',
       `the command names ${principal || 'no user'} as its sender, but the connection is authenticated as ${user}`,
     );
-  // Whose it is can be told once this node has heard of it.
+  // The owner of a session can be checked only after this node has applied the entry that opened it.
   if (needs.some((need) => 'session' in need && need.session > knownIndex))
     return new ConcordError('RETRY', 'this node does not know the session yet: retry shortly');
   const ownsSession = (session: number) => !sessions.isOpen(session) || sessions.userOf(session) === user;

@@ -1,4 +1,4 @@
-/** Questions to and orders for one node: `status`, `log`, `transfer`, `trace`, `sessions`, `metrics`, `ring`, `cache`, `lines`, `evict`, `verify`, `repair`, `scrub`, `backup`, `invited`, `certificate`, `compare`, `skip`. Not part of any replicated state. */
+/** Handles admin requests, such as `status`, `log` and `transfer`. They address one node and are not replicated. */
 
 import { ConcordError } from '../../protocol/errors.js';
 import { FieldError, flag, orNull, text, u53 } from '../../protocol/fields.js';
@@ -21,12 +21,11 @@ import { INVITED_COMMAND } from './needs.js';
 import { withLeader } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
 
-/** Rows of one `log` answer. */
 const LOG_ROWS_MAX = 500;
-/** Longer than this no transfer is waited for, ms: the core has given it up by then, and one who asks again may succeed. */
+/** Maximum wait for a leadership transfer. By then the Raft core has aborted it, and a retry can succeed. */
 const TRANSFER_WAIT_MS_MAX = 5000;
 
-/** Longest time for which admin requests are handled back to back, ms. */
+/** Longest time for which admin requests are handled back to back. */
 const BURST_MS = 250;
 
 type AdminArgument = Readonly<Record<string, unknown>>;
@@ -39,48 +38,43 @@ export interface ReplicaSource {
   notLeaderError(replica: Replica): ConcordError;
 }
 
-/** What the words need of their node. */
 export interface AdminHost extends ReplicaSource {
   readonly self: string;
   now(): number;
-  /** Reads a run from disk; null when it was given back meanwhile. */
+  /** Reads an entry batch from disk. `done` gets null if the batch was compacted before it could be read. */
   loadBatch(batch: EntryBatch, done: (bytes: Buffer | null) => void): void;
-  /** Index of the newest flushed checkpoint of a group; 0 while there is none. */
+  /** Returns the index of a Raft group's newest flushed checkpoint, or 0 if there is none. */
   checkpointIndex(group: string): number;
   /** Reports an exception, and returns the error for the request that caused it. */
   reportException(what: string, error: unknown): ConcordError;
-  /** Compares the replicas of a group that this node leads. `deadline`: monotonic ms. @throws ConcordError */
+  /** Compares the replicas of a Raft group that this node leads. `deadline` is in monotonic ms. @throws ConcordError */
   compare(
     replica: Replica,
     deadline: number,
     done: (error: ConcordError | null, result: ComparisonResult | null) => void,
   ): void;
-  /** Skips the entry at which the replicas of a group have stopped. @throws ConcordError INVALID */
+  /** Skips the log entry at which the replicas of a Raft group have stopped. @throws ConcordError INVALID */
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void;
   status(): unknown;
-  /** Rows of `sessions` whose ids are greater than `after`, as many as one answer holds; the leader of `c` knows them. */
+  /** Returns one page of the sessions whose IDs are greater than `after`. Only for the leader of group `c`. */
   sessions(after: number): unknown;
-  /**
-   * Rows of the metrics whose names the pattern means: all of them, or with `from` the page that begins there.
-   * @throws ConcordError INVALID when all are too many
-   */
+  /** Returns all matching metrics, or the page at `from`. @throws ConcordError INVALID if all are too many */
   metrics(pattern: string, from: number | null): unknown;
-  /** How the shards lie on the members, or why the queue of that name is where it is. @throws ConcordError NOT_FOUNDED */
+  /** Describes the placement of all shards, or explains that of the named queue. @throws ConcordError NOT_FOUNDED */
   ring(name: string): unknown;
-  /** Carries an order for the cache out. @throws FieldError */
+  /** Handles an admin request for this node's cache. @throws FieldError */
   handleCache(command: string, argument: AdminArgument, deadline_ms: number, done: (value: unknown) => void): void;
-  /** Looks at the bytes of files here. */
+  /** Handles an admin request that checks or repairs the file contents on this node. */
   handleFiles(command: string, argument: AdminArgument, done: Respond): void;
-  /** What a machine needs that was invited to become a node. */
+  /** Handles the request of an invited machine for the certificate and settings that it needs to join. */
   handleInvitation(argument: AdminArgument, done: Respond): void;
-  /** Tells the certificate of this node with its key, or has other files take their place. */
+  /** Returns this node's certificate files, including the private key, or replaces them. */
   handleCertificate(argument: AdminArgument, done: Respond): void;
-  /** Gives what a backup is made of. */
+  /** Returns a piece of a backup: state of a Raft group, or a chunk of a file. */
   handleBackup(argument: AdminArgument, deadline_ms: number, done: Respond): void;
   wake(): void;
-  /** Absent on a node that was started without. */
+  /** Undefined unless the node was started with `--faults`. */
   readonly faults?: FaultInjection | undefined;
-  /** Faults came or went. */
   onFaultsChanged?(command: string): void;
 }
 
@@ -114,7 +108,7 @@ export class AdminHandler {
     this.#host = host;
   }
 
-  /** Answers, now or later, in every case. */
+  /** Always responds to the client, immediately or later. */
   handle(client: Client, message: MessageOf<'admin'>): void {
     const { word: command, correlation } = message;
     const respond: Respond = (error, value) => {
@@ -166,7 +160,7 @@ export class AdminHandler {
     return error instanceof ConcordError ? error : this.#host.reportException(command, error);
   }
 
-  /** Looks at transfers that are under way. Called at the end of each turn. */
+  /** Responds to leadership transfers that have completed or timed out. Called at the end of each loop iteration. */
   checkTransfers(now: number): void {
     if (this.#transfers.length === 0) return;
     this.#transfers = this.#transfers.filter(({ replica: { raft }, to, respond, deadline }) => {
@@ -227,7 +221,7 @@ export class AdminHandler {
     const count = Math.min(LOG_ROWS_MAX, u53.check(argument['count']));
     const { log } = replica.raft;
     const from = Math.max(1, argument['from'] == null ? log.last - count + 1 : u53.check(argument['from']));
-    // Of the entries that were given back one row tells.
+    // A single row represents all compacted entries.
     const to = Math.min(log.last, Math.max(from, log.first) + count - 1);
     const matches = replica.raft.isLeader ? replica.raft.matchIndexes() : { [this.#host.self]: log.durable };
     const holders = (index: number) =>
@@ -258,7 +252,6 @@ export class AdminHandler {
     next(Math.max(from, log.first));
   }
 
-  /** The row that stands for all that was given back. */
   #compactedRow({ raft }: Replica): LogRow {
     const { start } = raft.log;
     const checkpoint = this.#host.checkpointIndex(raft.id);
@@ -267,8 +260,8 @@ export class AdminHandler {
   }
 
   /**
-   * What became of an entry here; or of a request that the same client is about to send, once that is answered. A node tells its own times: no two clocks
-   * agree, so only what lies between two of them means anything elsewhere.
+   * Reports the timings of a log entry, or of a request that this client is about to send, once it has a response. The
+   * times are on this node's clock, so only differences between them are meaningful on other machines.
    */
   #trace(client: Client, argument: AdminArgument, respond: Respond): void {
     const { now } = this.#host;

@@ -12,7 +12,7 @@ import {
 import type { AccessRequirement } from '../../protocol/rights.js';
 import { requiredAccessOf } from './needs.js';
 
-/** An audited request. The text fields are those of `AuditLine`. */
+/** An audited request. The text fields have the same meaning as in `AuditLine`. */
 export interface AuditAction {
   readonly action: string;
   readonly target: string;
@@ -22,9 +22,9 @@ export interface AuditAction {
   readonly isRoutine: boolean;
 }
 
-/** Operations that are audited although they do not always need `operate`. */
+/** Operations that are audited although they do not always need the `operate` permission. */
 const ALSO_AUDITED: readonly OperationName[] = ['queue.purge', 'queue.clear', 'session.open', 'session.close'];
-/** Nodes send these continuously or at each start. */
+/** Operations that nodes send continuously or at each start. */
 const ROUTINE_OPERATIONS: ReadonlySet<OperationName> = new Set(['file.holds', 'session.open']);
 
 const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
@@ -33,9 +33,9 @@ const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
     .map(([, { number }]) => number),
 );
 
-/** Arguments of admin requests that can be the target, in order of preference. */
+/** The arguments of admin requests that can be logged as the target, in order of preference. */
 const TARGET_ARGUMENTS = ['group', 'path', 'file', 'peers', 'operation', 'reach'];
-/** Arguments of admin requests that are logged. Others can hold private keys. */
+/** The arguments of admin requests that are logged. Other arguments can hold private keys. */
 const LOGGED_ARGUMENTS = [
   'to',
   'index',
@@ -78,7 +78,7 @@ function describeOperation(request: Pick<Envelope, 'operation' | 'name' | 'body'
   const [subject, , secretsKept] = argument ?? [];
   const target = service.home === 'shard' ? request.name || DEFAULT_QUEUE : formatValue(subject);
   const text = argument === undefined ? '' : operation.explain(argument, request.name, 0);
-  // Only this number distinguishes forgetting a secret from a change that keeps it.
+  // Only this number shows whether the command revokes the user's earlier secrets or keeps them.
   const suffix = action === 'user.set' && argument !== undefined ? ` (earlier secrets kept: up to ${secretsKept})` : '';
   return { action, target, detail: text + suffix, request: requestId, isRoutine: ROUTINE_OPERATIONS.has(action) };
 }
@@ -111,12 +111,12 @@ function isPrivileged(need: AccessRequirement): boolean {
   return 'level' in need && (need.level === 'operate' || need.level === 'join' || need.level === 'backup');
 }
 
-/** Permissions that depend on the argument cannot be computed from an empty body, and throw. */
+/** A permission that depends on the argument throws for an empty body, and so does not count as always needed. */
 function alwaysNeedsOperator(needs: (body: Buffer, name: string) => readonly AccessRequirement[]): boolean {
   return tryDecode(() => needs(Buffer.alloc(0), '').some(isPrivileged)) ?? false;
 }
 
-/** Returns undefined for a malformed request, which the code that serves it rejects. */
+/** Returns undefined if `read` throws. The request is then malformed, and its handler rejects it. */
 function tryDecode<T>(read: () => T): T | undefined {
   try {
     return read();

@@ -12,11 +12,11 @@ import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-a
 import { LogRateLimiter } from './line-limiter.js';
 import { rejectionCodeOf } from './rejection.js';
 
-/** The fields of an audit line. All are always present. */
+/** The fields of an audit log line. All are always present. */
 export type AuditLine = {
-  /** null for a client with the certificate of a node, and if authentication is disabled. */
+  /** Null if the client has a node's certificate, or if authentication is disabled. */
   readonly user: string | null;
-  /** `host:port` of the connection. */
+  /** The client's `host:port`. */
   readonly address: string | null;
   readonly action: string;
   readonly target: string;
@@ -25,22 +25,22 @@ export type AuditLine = {
   readonly outcome: string;
   /** `group/session/sequence number` of a command, which is the same for each retry on every node; otherwise ''. */
   readonly request: string;
-  /** Above 0 only in the line that counts the lines omitted by the rate limit. */
+  /** The number of audit lines that the rate limit dropped. It is 0 except in the line that reports this count. */
   readonly suppressed: number;
 };
 
 const RATE_WINDOW_MS = 10_000;
-/** Lines per window, for one host and for all hosts. */
+/** Maximum number of login or relay audit lines per window, for one host and for all hosts. */
 const CONNECTION_LINE_LIMITS = { perSource: 10, total: 100 };
-/** Lines per window about failed actions, for one user and for all users. Successful actions are never suppressed. */
+/** Maximum audit lines about failed actions per window, for one user and for all. Successes are never suppressed. */
 const FAILURE_LINE_LIMITS = { perSource: 100, total: 500 };
-/** Commands that are remembered to recognize retries. */
+/** Number of recent commands that are remembered, so that a retry is not logged twice. */
 const RECENT_COMMANDS_MAX = 1024;
 const TEXT_LENGTH_MAX = 1024;
-/** Fits the longest list of permissions. Only for actions that may have taken effect. */
+/** Fits the longest list of permissions. Applies only to actions that may have taken effect. */
 const DETAIL_LENGTH_MAX = 20_000;
 
-/** After these definite errors nothing has happened and the client retries, usually on another node. */
+/** Errors that are not audited, because the request had no effect and the client retries, usually on another node. */
 const TRANSIENT_CODES: ReadonlySet<string> = new Set([
   'NOT_LEADER',
   'NO_LEADER',
@@ -75,17 +75,16 @@ export class AuditLog {
     );
   }
 
-  /** Returns the client through which a read or an admin request must be answered, so that its outcome is logged. */
+  /** Wraps the client of a read or an admin request. Responding through the wrapper logs the request's outcome. */
   watch(client: Client, message: Message): Client {
     return this.#watch(client, auditActionOf(message));
   }
 
-  /** Like `watch`, for a command whose envelope is already decoded. */
+  /** Wraps the client of a decoded command. Responding through the wrapper logs the command's outcome. */
   watchCommand(client: Client, envelope: Envelope): Client {
     return this.#watch(client, auditActionOfCommand(envelope));
   }
 
-  /** Logs a request that the permission check has rejected. */
   logRejection(client: Client, message: Message, { code }: ConcordError): void {
     const { user = null, address = '' } = client;
     if (code === 'LOGIN_FAILED') this.#logLogin(user, address, code);
@@ -95,28 +94,28 @@ export class AuditLog {
     }
   }
 
-  /** Logs a rejected hello. The user is the name in the secret, which is only a claim. */
+  /** Logs a failed login. The logged user is the name in the secret, which is unverified. */
   logFailedLogin(address: string, secret: Buffer, { code }: ConcordError): void {
     this.#logLogin(parseSecret(secret.toString())?.user ?? null, address, code);
   }
 
   /**
-   * Logs a client that this node relays to `member`. That member sees only this node's address: a relay connects without
-   * its certificate, so the member could not trust an address that the relay passed on.
+   * Logs a client that this node relays to `member`. That member sees only this node's address: a relay connects
+   * without its certificate, so the member could not trust an address that the relay passed on.
    */
   logRelay(user: string | null, address: string, member: string): void {
     if (this.#relays.tryAdmit(hostOf(address)))
       this.#write({ ...EMPTY_FIELDS, user, address, action: 'relay', target: member, outcome: 'ok' });
   }
 
-  /** Logs the counts of suppressed lines that are still outstanding. */
+  /** Logs the counts of suppressed audit lines that have not been reported yet. */
   close(): void {
     for (const limiter of [this.#logins, this.#relays, this.#failures]) limiter.flush();
   }
 
   #watch(client: Client, action: AuditAction | undefined): Client {
     if (action === undefined) return client;
-    // Read now, because the connection can close before the action ends.
+    // Read the user and address now, because the connection can close before the action ends.
     const { user = null, address = '' } = client;
     return observeResponse(client, (response) => this.#log(user, address, action, outcomeOf(response)));
   }
@@ -150,7 +149,7 @@ function outcomeOf(response: Message): string {
   return rejectionCodeOf(response) ?? 'ok';
 }
 
-/** Redacts before it truncates. JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */
+/** Redacts before truncating. Replaces Unicode line separators, which JSON does not escape and some tools split at. */
 function sanitize(text: string, length_max = TEXT_LENGTH_MAX): string {
   return clipText(redactSecrets(text), length_max).replace(/[\u0085\u2028\u2029]/g, ' ');
 }

@@ -1,4 +1,4 @@
-/** The admin word `backup`: the leader of a group gives its state, part by part, and any node the bytes of files. */
+/** The admin request `backup`: a Raft group's leader returns its state in pieces, and any node returns file chunks. */
 import { bytes, orNull, text, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
@@ -22,7 +22,11 @@ export class BackupHandler {
     this.#host = host;
   }
 
-  /** `{probe}` checks that a group is available, `{group}` begins, `{reading}` goes on, `{chunk}` is about a file. @throws FieldError, ConcordError */
+  /**
+   * `{probe}` checks that a Raft group is available, `{group}` starts reading its state, `{reading}` continues, and
+   * `{chunk}` reads a chunk of a file.
+   * @throws FieldError, ConcordError
+   */
   handle(
     { probe, group, reading, part, chunk }: Readonly<Record<string, unknown>>,
     deadline: number,

@@ -1,16 +1,20 @@
-/** The admin word `certificate`: an operator reads the three files of this node, its key among them, and replaces them. Whoever may operate could invite himself, and be given the same. */
+/**
+ * The admin request `certificate`: reads or replaces this node's certificate, private key and CA file. Returning the
+ * key grants nothing new, because an operator could also get it by using an invitation.
+ */
 import { ConcordError } from '../../protocol/errors.js';
 import { text } from '../../protocol/fields.js';
 import type { NodeCertificate } from '../world/world.js';
 import type { Respond } from './admin.js';
 
-/** Length of one file. A chain of ten certificates has a tenth of it. */
+/** Maximum length of one PEM file, about ten times that of a chain of ten certificates. */
 const PEM_LENGTH_MAX = 200_000;
 const pemField = text(PEM_LENGTH_MAX);
 
 /**
- * `{}` returns the files, and `{cert, key, ca}` replaces them. `{status: true}` returns the node's authorities, and why
- * it has refused its files. @throws FieldError, ConcordError
+ * `{}` returns the PEM files, and `{cert, key, ca}` replaces them. `{status: true}` returns the node's CAs, and why it
+ * rejected the files on disk, if it did.
+ * @throws FieldError, ConcordError
  */
 export function handleCertificateRequest(
   certificate: NodeCertificate | undefined,

@@ -1,4 +1,4 @@
-/** Commands of clients on their way into a log: whether this node may run them, and whether their sessions are alive. */
+/** Validates client commands and proposes them, once this node has checked that their sessions are open. */
 import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
@@ -25,31 +25,29 @@ const CONFIRM = OPERATIONS['lane.confirm'].number;
 const SCHEDULE = OPERATIONS['queue.schedule'].number;
 
 /**
- * Confirmations are held back for so long, ms, to go into the log together with the next command. Nobody waits for their answers, but a sync for a
- * confirmation alone would hold up the next command, which for a worker is the acknowledgement of its job.
+ * How long a `lane.confirm` is delayed so that it shares a log write with the next command. No caller waits for its
+ * response, and a separate sync would delay the next command, which for a worker is its ack.
  */
 const CONFIRM_DELAY_MS = 10;
-/** Confirmations that are held at once. */
 const DELAYED_CONFIRMS_MAX = 1024;
-/** Longest time for which cron expressions are checked back to back, ms. */
+/** Longest time for which cron expressions are checked back to back. */
 const CRON_BURST_MS = 50;
 
-/** Commands that wait until this node's replica of `c` has caught up with their sessions. */
+/** Maximum number of commands that wait for this node's replica of group `c` to learn of their sessions. */
 export const PARKED_MAX = 16_384;
-/** Their bytes. A command that names a session which does not exist waits until its deadline. */
+/** Maximum total size of parked commands. A command that names a nonexistent session waits until its deadline. */
 export const PARKED_BYTES_MAX = 64 << 20;
 
-/** What commands need of their node. */
 export interface CommandHost {
   now(): number;
-  /** True while the disk has no room for commands of that group that take space. */
+  /** True while the Raft group lacks the disk space for commands that add data. */
   lacksSpace(replica: Replica): boolean;
   notLeader(replica: Replica): ConcordError;
-  /** Finds out whether there is what a command rests on, where no log can tell. False: nothing has to be found out, and `done` is not called. */
+  /** Checks what the log cannot, such as file chunks. If there is nothing to check, returns false and skips `done`. */
   verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
-  /** Why the user of a command that was delayed at this node may no longer send it; null if they may. */
+  /** Rechecks the permissions for a command that was delayed at this node. Returns null if it is still allowed. */
   checkPermissions?(user: string, envelope: Buffer): ConcordError | null;
-  /** Returns the client through which the command must be answered, so that its outcome can be observed. */
+  /** Wraps the client of a command. Responding through the wrapper lets the node observe the outcome. */
   watch?(client: Client, command: Envelope): Client;
 }
 
@@ -58,32 +56,30 @@ interface PendingCommand {
   readonly correlation: number;
   readonly session: number;
   readonly operation: number;
-  /** The operation of the rejected command that this `lane.void` stands for (rejection.ts); 0: none. */
+  /** The operation of the rejected command that this `lane.void` replaces, or 0. */
   readonly replaces: number;
-  /** It takes space. */
   readonly needsSpace: boolean;
-  /** The session that it is to end; 0: none. */
+  /** The session that this command closes, or 0. */
   readonly closedSession: number;
   /**
-   * The newest session that it names and this node has to know first; 0: none. The end of a backup has to be found out one day, so there has to be
-   * one; and whether a cache is closed decides how.
+   * The newest session that the command refers to and that this node must know before it proposes, or 0. A backup
+   * replica must exist so that its end is detected later, and closing a session depends on whether it is a cache.
    */
   readonly requiredSession: number;
-  /** The envelope as it came. */
   readonly bytes: Buffer;
   readonly replica: Replica;
-  /** When it arrived, monotonic ms. */
+  /** Arrival time, in monotonic ms. */
   readonly arrivedAt: number;
-  /** Monotonic time by which it has to be proposed. */
+  /** Monotonic time in ms by which the command must be proposed. */
   readonly deadline: number;
 }
 
-/** In place of an index: nothing is waited for, nor proposed. */
+/** Returned in place of a log index if the command was rejected, and so is neither parked nor proposed. */
 const REJECTED = -1;
 
 interface ParkedCommand {
   readonly command: PendingCommand;
-  /** Index of `c` to wait for. */
+  /** The log index of group `c` that this node must reach before it proposes the command. */
   readonly requiredIndex: number;
 }
 
@@ -91,15 +87,14 @@ export class CommandHandler {
   readonly #host: CommandHost;
   readonly #groups: Groups;
   readonly #coordination: Replica;
-  /** Commands that named no group here or the wrong one, or could not be read. */
+  /** Number of commands that were malformed, or addressed to the wrong Raft group or to one that this node lacks. */
   misdirected = 0;
   #parkedCount: ParkedCommand[] = [];
-  /** Confirmations that wait for company, and until when, monotonic ms. */
+  /** `lane.confirm` commands that wait to share a log write with the next command. */
   #delayedConfirms: PendingCommand[] = [];
   #delayedUntil = Number.POSITIVE_INFINITY;
-  /** Of all of them, bytes. */
   parkedBytes = 0;
-  /** The furthest index of `c` that its leader was asked about. */
+  /** The highest log index of group `c` for which this node has requested a read index. */
   #requestedIndex = 0;
   readonly #cronBudget = new WorkBudget(() => this.#host.now(), CRON_BURST_MS);
 
@@ -109,7 +104,7 @@ export class CommandHandler {
     this.#coordination = groups.coordination;
   }
 
-  /** A command from a client: it is answered, now or later, in every case. */
+  /** Always responds to the client, immediately or later. */
   submit(client: Client, message: MessageOf<'command'>, isVerified = false): void {
     const { correlation, envelope: bytes } = message;
     let envelope: Envelope;
@@ -157,7 +152,7 @@ export class CommandHandler {
   }
 
   /**
-   * Handles a forbidden command that can end a hold: runs it if it only gives up what its session holds, and otherwise
+   * Handles a forbidden command that can end a hold: runs it if it only releases what its session holds, and otherwise
    * consumes its sequence number. Returns false for all other commands, which the caller must reject.
    */
   submitForbidden(client: Client, message: MessageOf<'command'>, error: ConcordError): boolean {
@@ -179,7 +174,7 @@ export class CommandHandler {
     return true;
   }
 
-  /** Proposes, holds or parks a valid command. `replaces`: the operation that this `lane.void` stands for, or 0. */
+  /** Proposes, delays or parks a valid command. `replaces` is the operation that this `lane.void` replaces, or 0. */
   #accept(
     client: Client,
     correlation: number,
@@ -192,10 +187,10 @@ export class CommandHandler {
     const arrivedAt = this.#host.now();
     const deadline = arrivedAt + deadline_ms;
     const closedSession = closedSessionOf(envelope);
-    // A number beyond the log of `c` can be no session.
+    // A session ID is a log index of group `c`, so a number beyond the end of that log cannot be a session.
     const requiredSession = Math.max(
       closedSession > 0 ? Math.min(closedSession, this.#coordination.raft.log.last) : backupSessionOf(envelope),
-      // Only who has opened it may use it.
+      // Only the user who opened a session can use it, so this node must know the session to check its owner.
       client.user === undefined ? 0 : session,
     );
     const needsSpace = findOperation(operation)?.operation.grows(body) ?? false;
@@ -232,11 +227,11 @@ export class CommandHandler {
           'too many commands are waiting for this node to learn of their sessions: retry shortly',
         ),
       );
-    // Copied, because the bytes are a slice of all that the socket read at once, which would stay in memory.
+    // Copy the bytes, because they are a slice of the socket's read buffer, which would otherwise stay in memory.
     else this.#park({ ...command, bytes: Buffer.from(bytes) }, requiredIndex);
   }
 
-  /** Only the leader checks a cron expression, and never a state machine: time zone data differs between nodes. */
+  /** Only the leader checks a cron expression, never a state machine, because time zone data differs between nodes. */
   #checkSchedule({ operation, name, body }: Envelope, replica: Replica): ConcordError | undefined {
     if (operation !== SCHEDULE || !replica.raft.isLeader) return undefined;
     const argument = readArgument('queue.schedule', body);
@@ -248,7 +243,7 @@ export class CommandHandler {
     return reason === undefined ? undefined : new ConcordError('INVALID', reason);
   }
 
-  /** True when it goes on later. */
+  /** Returns true if an asynchronous check has started, which later submits or rejects the command. */
   #startVerification(client: Client, message: MessageOf<'command'>, command: Envelope): boolean {
     let retained = message;
     const isAsync = this.#host.verify(command, (error) => {
@@ -260,7 +255,7 @@ export class CommandHandler {
     return isAsync;
   }
 
-  /** A command that was delayed here would enter the log behind the revocation that should have ended it. */
+  /** Without this check, a delayed command could enter the log after the revocation that should have ended it. */
   #checkRevoked({ user }: Client, envelope: Buffer): ConcordError | null {
     const error =
       user === undefined || this.#coordination.suspended ? null : this.#host.checkPermissions?.(user, envelope);
@@ -272,7 +267,6 @@ export class CommandHandler {
     this.#delayedConfirms.push({ ...command, bytes: Buffer.from(command.bytes) });
   }
 
-  /** Sends the confirmations that were held back, before the next command. */
   #flushConfirms(): void {
     if (this.#delayedConfirms.length === 0) return;
     const confirms = this.#delayedConfirms;
@@ -284,7 +278,7 @@ export class CommandHandler {
     }
   }
 
-  /** This node's replica of `c` has moved on, time has, or a leadership is over: looks at what was parked. */
+  /** Retries the parked commands. Called when group `c` advances, a deadline passes or a leadership ends. */
   retry(): void {
     const { readableIndex } = this.#coordination;
     const now = this.#host.now();
@@ -295,7 +289,7 @@ export class CommandHandler {
     const parked = this.#parkedCount;
     this.#parkedCount = [];
     this.parkedBytes = 0;
-    // In order of arrival: the lanes of a session must not overtake each other.
+    // Retry in order of arrival, because the commands of a session must not overtake each other.
     for (const { command } of parked) {
       const revoked = this.#checkRevoked(command.client, command.bytes);
       const requiredIndex = revoked === null ? this.#tryPropose(command) : rejectCommand(command, revoked);
@@ -303,7 +297,7 @@ export class CommandHandler {
     }
   }
 
-  /** Monotonic time at which `retry` has something to do. */
+  /** Returns the monotonic time in ms at which `retry` next has work. */
   deadline(): number {
     return this.#parkedCount.reduce(
       (earliest, { command }) => Math.min(earliest, command.deadline),
@@ -315,7 +309,7 @@ export class CommandHandler {
     return this.#parkedCount.length;
   }
 
-  /** Proposes a command and returns 0, or refuses it; or returns the index of `c` that this node's replica has to come to first. */
+  /** Returns 0 if it proposed the command, `REJECTED`, or the index of group `c` that this node must reach first. */
   #tryPropose(command: PendingCommand, now = this.#host.now()): number {
     const {
       client,
@@ -344,7 +338,7 @@ export class CommandHandler {
       reject: onFailure,
     };
     const hasLane = session === 0 || machine.hasLane(session);
-    // Its first command here: whether the session is alive is for `c` to say, as far as this node's replica has read it.
+    // For a session's first command in this group, this node's replica of group `c` must show that the session is open.
     const knownIndex = this.#coordination.readableIndex;
     const requiredIndex = Math.max(requiredSession, hasLane ? 0 : Math.max(session, machine.sweptIndex));
     const remaining_ms = deadline - now;
@@ -380,7 +374,6 @@ export class CommandHandler {
     return new ConcordError('FORBIDDEN', `session ${session} does not belong to user ${user}`);
   }
 
-  /** The version of entries that it needs. */
   #requiredEntryVersion({ client, operation, session, closedSession }: PendingCommand): number {
     if (operation === OPEN && client.user !== undefined) return SESSION_USER_SINCE;
     return closedSession > 0 && this.#groups.sessions.shouldDeferClose(closedSession, session)
@@ -394,7 +387,7 @@ export class CommandHandler {
     this.#requestReadIndex(requiredIndex, command.deadline);
   }
 
-  // The next heartbeat of the leader of `c` would tell this node how far it is; a question brings it at once.
+  // Requesting a read index gets the commit index of group `c` immediately, instead of with the next heartbeat.
   #requestReadIndex(requiredIndex: number, deadline: number): void {
     if (requiredIndex <= this.#requestedIndex) return;
     this.#requestedIndex = requiredIndex;

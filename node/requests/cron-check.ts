@@ -1,4 +1,4 @@
-/** Checks the cron expression of a `queue.schedule` command on the leader. Time zone data differs between nodes, so a state machine cannot. */
+/** Checks cron expressions on the leader. A state machine cannot, because time zone data differs between nodes. */
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
@@ -6,7 +6,7 @@ import type { Replica } from '../replicas/replica.js';
 import { QueueService } from '../services/queues/queues.js';
 import { RULES_V4 } from '../services/rules.js';
 
-/** Why the command must be rejected; undefined if it can be proposed. */
+/** Returns the reason to reject the command, or undefined if it can be proposed. */
 export function findCronProblem(
   shard: Replica,
   queue: string,
@@ -14,7 +14,7 @@ export function findCronProblem(
 ): string | undefined {
   const [, , , cron, timezone] = argument;
   const reason = findScheduleProblem(cron, timezone, shard.wall);
-  // Programs set their schedules at each start, and must still start after an upgrade or a leader change.
+  // Applications set their schedules at each start, and must still start after an upgrade or a leader change.
   if (reason !== undefined) return isStored(shard, queue || DEFAULT_QUEUE, argument) ? undefined : reason;
   const outdated = shard.findOutdated(RULES_V4);
   if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;

@@ -1,4 +1,4 @@
-/** What a machine is given that was invited to become a node, and whether it can be reached as one. */
+/** Gives an invited machine what it needs to join the cluster, and checks that the machine is reachable. */
 import { isAddress } from '../../protocol/address.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -8,17 +8,16 @@ import type { Environment } from '../world/world.js';
 import type { Respond } from './admin.js';
 import type { Redirects } from './redirects.js';
 
-/** A machine that does not answer by then is not reached, ms. */
 const CONNECT_TIMEOUT_MS = 3000;
 
-/** What the new node writes down. The key makes it a node: whoever has an invitation can have it. */
+/** What the joining node stores. The private key makes it a node, and any holder of an invitation can obtain it. */
 export interface JoinGrant {
   readonly cert: string;
   readonly key: string;
   readonly ca: string;
   readonly tls_name: string;
   readonly cluster: string;
-  /** A name that no node ever had. */
+  /** A node ID that has never been used in this cluster. */
   readonly id: string;
   readonly nodes: readonly string[];
 }
@@ -32,14 +31,14 @@ interface InvitationHost {
 
 export class InvitationHandler {
   readonly #host: InvitationHost;
-  /** Numbers given to those who have not joined yet. */
+  /** The number in the last node ID that was handed out. That node may not have joined yet. */
   #lastNodeNumber = 0;
 
   constructor(host: InvitationHost) {
     this.#host = host;
   }
 
-  /** `argument` may name an address that is to be called, or the `id` that the new node wants. */
+  /** `argument` can contain `reach`, an address to test, or `id`, the node ID that the new node requests. */
   handle(argument: Readonly<Record<string, unknown>>, done: Respond): void {
     const { certificate } = this.#host.env;
     const { reach, id } = argument;

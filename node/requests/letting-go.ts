@@ -1,7 +1,7 @@
 /**
- * Commands that a user may send without permission on the name, because they only give up what the session holds. The
- * same operations can also affect other sessions or reveal state, so their declarations require the permission, and the
- * leader checks the hold. `lock.release` and `line.give` cannot, and need no permission at all.
+ * Recognizes commands that only release what their session holds, which a user can send without permission on the name.
+ * The same operations can also affect other sessions or reveal state, so their declarations require the permission, and
+ * the leader checks the hold. `lock.release` and `line.give` can do neither, and need no permission.
  */
 import type { Envelope } from '../../protocol/envelope.js';
 import { findOperation, type OperationName } from '../../protocol/operations.js';
@@ -12,7 +12,7 @@ import { QueueService } from '../services/queues/queues.js';
 import { SemaphoreService } from '../services/semaphores/semaphores.js';
 import { readArgument } from '../services/values.js';
 
-/** Release 0.2.0 of the client retries these until they consume their sequence number. */
+/** Release 0.2.0 of the client retries these operations until they consume their sequence number. */
 const RELEASING_OPERATIONS: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
   'queue.ack',
   'queue.finish',
@@ -25,17 +25,17 @@ const RELEASING_OPERATIONS: ReadonlySet<OperationName | undefined> = new Set<Ope
   'line.give',
 ]);
 
-/** True for an operation that can end a hold. A rejection of it must consume its sequence number (rejection.ts). */
+/** A rejection of an operation that can end a hold must consume its sequence number (see `encodeVoidFor`). */
 export function canReleaseHold(operation: number): boolean {
   return RELEASING_OPERATIONS.has(findOperation(operation)?.name);
 }
 
-/** True if the command only gives up or weakens something that its session holds in the applied state of `machine`. */
+/** True if the command only releases or downgrades something that its session holds in the state of `machine`. */
 export function isReleasingOwnHold(
   machine: GroupMachine,
   { operation, session, name, fence, body }: Envelope,
 ): boolean {
-  // A fence raises the token that the group requires from all other holders of the lock.
+  // A fencing token would raise the token that the Raft group requires from all other holders of the lock.
   if (fence !== '') return false;
   const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
     machine.service(QueueService)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;

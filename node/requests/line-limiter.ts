@@ -1,11 +1,9 @@
-/** Limits log lines that clients can cause at will, so that a flood neither fills the disk nor hides other sources. */
+/** Rate-limits log lines that clients can trigger, so that a flood neither fills the disk nor hides other sources. */
 import type { Scheduler } from '../../protocol/env.js';
 
-/** Lines per window. */
 export interface LogRateLimits {
-  /** For one source. */
   readonly perSource: number;
-  /** For all sources together. This also bounds the number of sources that are tracked. */
+  /** The limit for all sources together, which also bounds the number of tracked sources. */
   readonly total: number;
 }
 
@@ -17,7 +15,7 @@ export class LogRateLimiter {
   readonly #bySource = new Map<string, number>();
   #admitted = 0;
   #suppressed = 0;
-  /** Monotonic ms. */
+  /** End of the current time window, in monotonic ms. */
   #windowEnd = Number.NEGATIVE_INFINITY;
   #timer: { cancel(): void } | undefined;
 
@@ -29,7 +27,7 @@ export class LogRateLimiter {
     this.#report = report;
   }
 
-  /** Counts a line, and returns whether it may be written. */
+  /** Counts a log line, and returns true if it can be written. */
   tryAdmit(source: string): boolean {
     const now = this.#scheduler.now();
     if (now >= this.#windowEnd) {
@@ -49,7 +47,7 @@ export class LogRateLimiter {
     return false;
   }
 
-  /** Reports the suppressed lines now. */
+  /** Reports the number of suppressed log lines without waiting for the end of the window. */
   flush(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

@@ -1,4 +1,4 @@
-/** What a request needs to be allowed, whatever it is about: told by the declaration of its operation, or here. */
+/** Determines the permissions that a request needs. Those of commands and reads come from their declarations. */
 import { decodeEnvelope } from '../../protocol/envelope.js';
 import { parseFence } from '../../protocol/fence.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
@@ -13,11 +13,11 @@ import {
 } from '../../protocol/rights.js';
 import type { RequestDescription } from '../network/client.js';
 
-/** Bytes of files belong to no name: whoever knows their hash may have them, who may read any file. */
+/** Chunks belong to no file name, so a user who can read any file can read every chunk whose hash they know. */
 const READ_CHUNKS: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: null }];
 const WRITE_CHUNKS: readonly AccessRequirement[] = [{ level: 'write', kind: 'file', name: null }];
 
-/** Admin words that only look. All others change something, or cost a node much. */
+/** Read-only admin requests. All others change something or are expensive for a node. */
 const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
   'status',
   'log',
@@ -28,7 +28,7 @@ const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
   'faults',
 ]);
 
-/** What cannot be read needs everything: nobody who may do less comes any further with it. */
+/** A request that cannot be decoded needs the `operate` permission, so that other users get no further with it. */
 export function requiredAccessOf(message: Message): RequestDescription {
   try {
     return decodeRequiredAccess(message);
@@ -80,7 +80,7 @@ function decodeRequiredAccess(message: Message): RequestDescription {
   }
 }
 
-/** A group remembers the greatest token that anybody sends it: one too high would keep all holders of that lock out. So whoever names one needs the lock. */
+/** A fencing token needs write permission on its lock, because one excessive token would lock out all holders. */
 function operationAccess(operation: number, body: Buffer, name: string, fence: string): RequestDescription {
   const declared = findOperation(operation);
   if (declared === undefined) return { description: `operation ${operation}`, needs: OPERATE_ACCESS, principal: null };
@@ -94,12 +94,12 @@ function operationAccess(operation: number, body: Buffer, name: string, fence: s
 }
 
 function adminPermissions({ word: command, argument }: MessageOf<'admin'>): readonly AccessRequirement[] {
-  // With a key, the response is about that key only.
+  // If `lines` names a key, the response is about that key only.
   const key = command === 'lines' ? (argument as { key?: unknown } | null)?.key : undefined;
   if (typeof key === 'string' && key !== '') return [readAccess('key', key)];
   if (command === INVITED_COMMAND) return [{ level: 'join' }];
   if (command === 'backup' || (command === 'cache' && isFullFlush(argument))) return BACKUP_ACCESS;
-  // The times of his own requests, and of entries, whose indexes tell nothing of what is in them.
+  // A trace reveals only the timings of the user's own requests and of log entries, not their contents.
   if (command === 'trace') return [];
   const isReadOnly =
     MONITORING_COMMANDS.has(command) || (command === 'cache' && Object.keys(argument ?? {}).length === 0);
@@ -111,5 +111,5 @@ function isFullFlush(argument: unknown): boolean {
   return Object.keys(argument ?? {}).length === 1 && (argument as { flush?: unknown }).flush === true;
 }
 
-/** The word by which a new node gets what it needs. */
+/** The admin request with which an invited machine gets its certificate and settings. */
 export const INVITED_COMMAND = 'invited';

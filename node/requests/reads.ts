@@ -1,7 +1,4 @@
-/**
- * What clients are answered without an entry in a log, as soon as a majority has confirmed that nothing newer is missing: reads of applied state, and
- * keepalives of sessions.
- */
+/** Serves reads and session keepalives. They need no log entry, only a read index that a majority has confirmed. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { findOperation, OPERATIONS } from '../../protocol/operations.js';
@@ -15,13 +12,12 @@ import { WorkBudget } from './work-budget.js';
 
 const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
 
-/** How long a keepalive may wait for its confirmation, ms. */
+/** How long a keepalive can wait for a majority to confirm the leader. */
 const KEEPALIVE_WAIT_MS_MAX = 5000;
 
-/** Longest time for which reads of one operation are answered back to back, ms. */
+/** Longest time for which reads of one operation are served back to back. */
 const BURST_MS = 100;
 
-/** What reads need of their node. */
 export interface ReadHost {
   now(): number;
   notLeaderError(replica: Replica): ConcordError;
@@ -30,13 +26,12 @@ export interface ReadHost {
 }
 
 export class ReadHandler {
-  /** Keepalives that came here. */
   keepalives = 0;
-  /** Requests that came to no group: of a name not known here, or because the node is not at work. */
+  /** Number of requests that reached no Raft group, because the group is unknown here or the node is not ready. */
   misdirected = 0;
   readonly #groups: Groups;
   readonly #host: ReadHost;
-  /** One for each operation, so that a flood of expensive listings does not delay cheap reads. */
+  /** One work budget per operation, so that a flood of expensive listings does not delay cheap reads. */
   readonly #budgets: ReadonlyMap<number, WorkBudget>;
 
   constructor(groups: Groups, host: ReadHost) {
@@ -46,7 +41,7 @@ export class ReadHandler {
     this.#budgets = new Map(Object.values(OPERATIONS).map(({ number }) => [number, new WorkBudget(now, BURST_MS)]));
   }
 
-  /** A read from a client: it is answered, now or later, in every case. */
+  /** Always responds to the client, immediately or later. */
   read(client: Client, message: MessageOf<'read'>): void {
     const { correlation, operation, group } = message;
     const replica = this.#groups.replica(group);
@@ -76,7 +71,7 @@ export class ReadHandler {
     });
   }
 
-  /** Returns the error for the client if the read was not answered. */
+  /** Sends the read's response, or returns the error that the caller must send instead. */
   #serve(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
     const { operation } = message;
     const budget = this.#budgets.get(operation);
@@ -95,7 +90,6 @@ export class ReadHandler {
     }
   }
 
-  /** A client's session lives. */
   keepalive(client: Client, { correlation, session }: MessageOf<'keepalive'>): void {
     this.keepalives++;
     const { coordination, sessionWatch } = this.#groups;
@@ -114,15 +108,15 @@ export class ReadHandler {
     if (!this.#groups.isMemberOf(replica)) return this.#host.notLeaderError(replica);
     const routingError = this.#groups.checkRouting(message);
     if (routingError !== undefined) return routingError;
-    // Only the leader tells a cache what comes later.
+    // Only the leader pushes later recalls to a cache, so `line.watch` must go to the leader.
     if (message.operation === LINE_WATCH && !replica.raft.isLeader) return this.#host.notLeaderError(replica);
-    // Only an entry can say what came before it: a token that a read shows has to be seen by all that comes after.
+    // A read with a fencing token must be a log entry, so that all later commands see the token.
     return message.fence === ''
       ? undefined
       : new ConcordError('INVALID', 'a read with a fencing token must be sent as a command in a session');
   }
 
-  /** Any replica can answer once there is a leader again: nobody has to go elsewhere. */
+  /** Any replica can serve the read once there is a leader again, so the client is not redirected. */
   #toReadError(replica: Replica, error: ConcordError): ConcordError {
     if (error.code !== 'NOT_LEADER') return error;
     const redirect = this.#host.notLeaderError(replica);

@@ -1,6 +1,6 @@
 /**
- * Applies a change of users to the open connections of this node: their logins, status subscriptions, and requests that
- * wait here. Commands that wait in a Raft group are ended through its log (leader/revoker.ts).
+ * Applies a change of users to this node's open connections: their logins, status subscriptions and waiting requests.
+ * Commands that wait in a Raft group are ended through its log instead (see `PermissionRevoker`).
  */
 import type { Connection } from '../../protocol/connection.js';
 import type { Scheduler } from '../../protocol/env.js';
@@ -14,9 +14,8 @@ import { type AccessState, accessStateOf, checkLogin, checkPermissions } from '.
 import { requiredAccessOf } from './needs.js';
 
 /**
- * A connection whose user or secret was removed is closed after this time, ms. Its new requests are rejected. Meanwhile
- * a removed user's client learns that its waits and locks have ended, and a client with a newer secret gets the
- * responses to its requests in flight.
+ * Delay before closing a connection whose user or secret was removed; new requests are rejected. The client can still
+ * learn that its waits and locks have ended or, if it has a newer secret, receive its in-flight responses.
  */
 const DRAIN_MS = 300;
 
@@ -31,7 +30,7 @@ export interface RecheckHost {
   readonly network: Network;
 }
 
-/** Checks the connections of these users again. Null: those of all users. */
+/** Rechecks the logins and permissions of the connections of `users`, or of all users if it is null. */
 export function recheckConnections(host: RecheckHost, users: ReadonlySet<string> | null): void {
   if (host.groups.coordination.suspended) return;
   const state = accessStateOf(host.groups);
@@ -54,7 +53,7 @@ function recheckConnection(host: RecheckHost, state: AccessState, client: Client
   client.cancel((request) => {
     if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS_ID_MESSAGE, { definite: false });
     const { description, kind } = request;
-    // The log decides the outcome of a command.
+    // A command may already be proposed, so the Raft log decides its outcome.
     if (kind === 'command') return null;
     const error = checkPermissions(state, login.user, description);
     if (error === null || error.code === 'RETRY') return null;
@@ -62,7 +61,7 @@ function recheckConnection(host: RecheckHost, state: AccessState, client: Client
   });
 }
 
-/** An append only prepares a version. The client commits it with `file.put`, which is checked by itself. */
+/** A file append has no effect yet: the client commits it with `file.put`, which is checked separately. */
 function canTakeEffect(kind: Message['kind']): boolean {
   return kind === 'cache_write' || kind === 'admin';
 }

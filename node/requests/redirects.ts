@@ -1,11 +1,10 @@
-/** Where to go with a request: which nodes there are, who leads which group, and how a node refuses what another one has to do. */
+/** Routes clients to the right node: lists the members and leaders, and builds redirect errors. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message } from '../../protocol/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Network } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 
-/** What one node knows of it. */
 export class Redirects {
   readonly #self: string;
   readonly #groups: Groups;
@@ -17,7 +16,7 @@ export class Redirects {
     this.#network = network;
   }
 
-  /** Id and address of every member, as the map says; before there is one, as far as this node knows them. */
+  /** Returns each member's ID and address from the cluster map or, until that is usable, from this node's own list. */
   members(): [id: string, address: string][] {
     const { clusterMap } = this.#groups;
     const members =
@@ -26,8 +25,8 @@ export class Redirects {
   }
 
   /**
-   * The version of the map that this node can tell clients. 0 while a snapshot replaces the map, of which only a part is there; and after a start until the
-   * node has applied again what it knew of the members, because before that it would name members that are removed.
+   * The cluster map version that this node can report to clients. It is 0 while a snapshot is replacing the map, and
+   * after a restart until the node has reapplied the membership that it knew, as the map could list removed members.
    */
   get #mapVersion(): number {
     const { clusterMap, coordination } = this.#groups;
@@ -36,7 +35,7 @@ export class Redirects {
       : clusterMap.changedIndex;
   }
 
-  /** For clients: pushed to each that comes, and whenever it changes. */
+  /** Builds the `leaders` message, which is pushed to each client when it connects and whenever the content changes. */
   leadersMessage(): Message {
     const groups = [...this.#groups.replicas()]
       .filter((replica) => this.#groups.isMemberOf(replica))
@@ -45,7 +44,7 @@ export class Redirects {
     return { kind: 'leaders', members: this.members(), groups, shards, map: this.#mapVersion };
   }
 
-  /** This node has no part in the group: the map says who has. */
+  /** Builds the redirect for a Raft group of which this node is not a member, from the cluster map. */
   movedError(group: string): ConcordError {
     const { replicas = [], leader: preferred } = this.#groups.clusterMap.placement(group) ?? {};
     const leader = preferred || replicas.find((id) => this.#network.peers.isUp(id)) || '';
@@ -59,7 +58,7 @@ export class Redirects {
     );
   }
 
-  /** Why this node does not run a command of that group. */
+  /** Builds the error for a command that this node cannot run because it does not lead the Raft group. */
   notLeader(replica: Replica): ConcordError {
     const group = replica.raft.id;
     if (!this.#groups.isMemberOf(replica)) return this.movedError(group);
@@ -73,7 +72,7 @@ export class Redirects {
   }
 }
 
-/** Adds to an error of a replica who the leader is: the replica knows only that its own node is not. `notLeader` gives the error with the leader. */
+/** Adds the current leader, which `notLeader` provides, to a replica's `NOT_LEADER` error. */
 export function withLeader(error: ConcordError, notLeader: () => ConcordError): ConcordError {
   if (error.code !== 'NOT_LEADER') return error;
   const redirect = notLeader();

@@ -1,6 +1,6 @@
 /**
- * Rejects a command without proposing it, and still consumes its sequence number: a `lane.void` is proposed in its
- * place. A plain `failure` would leave a gap in the lane, and clients retry acknowledgements and releases for ever.
+ * Rejects a command but still consumes its sequence number, by proposing a `lane.void` in its place. A plain `failure`
+ * would leave a gap in the session's sequence numbers, and clients retry acks and releases indefinitely.
  */
 import { decode, encode } from '../../protocol/codec.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
@@ -11,19 +11,19 @@ import { type Client, toFailureFields } from '../network/client.js';
 
 const VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
 
-/** The envelope of the `lane.void` that replaces a command. It keeps the fence, as any rejected command does. */
+/** Encodes the `lane.void` that replaces a command. It keeps the fencing token, as any rejected command does. */
 export function encodeVoidFor(command: Envelope): Buffer {
   return encodeEnvelope({ ...command, ...VOID });
 }
 
-/** Like `encodeVoidFor`, for a forbidden command. Its fence is dropped, because a fence needs a permission too. */
+/** Encodes the `lane.void` for a forbidden command. It drops the fencing token, which needs a permission too. */
 export function encodeUnfencedVoidFor(command: Envelope): Buffer {
   return encodeEnvelope({ ...command, ...VOID, fence: '' });
 }
 
 /**
- * Wraps `client` so that it receives `error` in place of VOID. Other responses pass unchanged: if an earlier leader has
- * accepted the command, the `lane.void` returns the cached response.
+ * Wraps `client` so that it receives `error` in place of `VOID`. Other responses pass unchanged: if an earlier leader
+ * has accepted the command, the `lane.void` returns the cached response.
  */
 export function replaceVoidWith(client: Client, error: ConcordError): Client {
   const { code, message, details } = toFailureFields(error);
@@ -41,7 +41,7 @@ export function replaceVoidWith(client: Client, error: ConcordError): Client {
   };
 }
 
-/** The error code of a reply in which a state machine has rejected a command; undefined for any other response. */
+/** Returns the error code if a state machine has rejected the command, and undefined for any other response. */
 export function rejectionCodeOf(response: Message): string | undefined {
   if (response.kind !== 'reply' || response.ok) return undefined;
   const [code] = ERROR_RESULT.check(decode(response.result));

@@ -1,4 +1,4 @@
-/** What clients ask of a node: each request goes to the part of it that answers. */
+/** Checks the permissions for each client request, and dispatches it to the component that handles it. */
 
 import type { Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -19,7 +19,6 @@ import type { ReadHandler } from './reads.js';
 import { scopeListing } from './scoped-listing.js';
 import type { SessionAddresses } from './session-addresses.js';
 
-/** Those who answer. */
 export interface RequestHandlers {
   readonly groups: Groups;
   readonly commands: CommandHandler;
@@ -27,24 +26,24 @@ export interface RequestHandlers {
   readonly admin: AdminHandler;
   readonly audit: AuditLog;
   readonly sessionAddresses: SessionAddresses;
-  /** Pushes the state of this node. */
+  /** Pushes this node's status to subscribed clients. */
   readonly status: { subscribe(connection: Connection, interval_ms: number): void };
   readonly cache: NodeCache;
   readonly renewalGate: RenewalGate;
   readonly files: NodeFiles;
   /** Reports an exception, and returns the error for the request that caused it. */
   reportException(what: string, error: unknown): ConcordError;
-  /** Why no group can be asked now, or null. */
+  /** Returns an error if this node cannot serve requests for any Raft group now, and otherwise null. */
   checkReady(): ConcordError | null;
-  /** Why files are better asked of another node, or null. */
+  /** Returns an error if clients should send file requests to another node, and otherwise null. */
   checkFilesReady(): ConcordError | null;
 }
 
-/** Who has logged in may have what his rights allow: those that the cluster has given him, as soon as this node knows them. */
+/** Checks a request against the user's login and permissions, as far as this node has applied them. */
 function authorize(groups: Groups, login: Login, message: Message, access: RequestDescription): ConcordError | null {
-  // A restarted node begins with the users of its checkpoint, who can have permissions that were revoked since. Only
-  // monitoring is allowed by those, because operators need it most while `c` has no leader. A stopped replica cannot
-  // catch up, and must accept `skip`.
+  // A restarted node begins with the users of its checkpoint, whose permissions may have been revoked since. They allow
+  // only monitoring, which operators need most while group `c` has no leader. A stopped replica cannot catch up, and
+  // must accept `skip`.
   const { suspended, hasCaughtUp, stopped } = groups.coordination;
   if (suspended || (!hasCaughtUp && stopped === null && !isMonitoring(message)))
     return new ConcordError('NO_LEADER', 'this node has not loaded the users and their permissions yet');
@@ -52,7 +51,7 @@ function authorize(groups: Groups, login: Login, message: Message, access: Reque
   return checkLogin(state, login) ?? checkPermissions(state, login.user, access);
 }
 
-/** Bytes that a large request holds on to until it is answered; 0 for a light one. */
+/** Returns the bytes that a large request keeps in memory until its response, or 0 for a small request. */
 function chargedBytesOf(message: Message): number {
   const bytes = payloadBytesOf(message);
   return bytes > LIMITS.light_bytes_max ? bytes : 0;
@@ -75,7 +74,7 @@ function payloadBytesOf(message: Message): number {
   }
 }
 
-/** Has a request answered, now or later. */
+/** Handles a request now, or queues it if the client is over its limits. */
 export function serveRequest(handlers: RequestHandlers, client: ClientConnection, message: Message): void {
   const correlation = 'correlation' in message ? message.correlation : 0;
   const bytes = chargedBytesOf(message);
@@ -84,7 +83,7 @@ export function serveRequest(handlers: RequestHandlers, client: ClientConnection
     dispatchSafely(handlers, client, message);
     return;
   }
-  // What has arrived is written over soon.
+  // Copy the message's buffers, because the receive buffer will soon be overwritten.
   const copy = Object.fromEntries(
     Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? Buffer.from(value) : value]),
   ) as unknown as Message;
@@ -142,7 +141,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
     case 'chunk_grow':
     case 'chunk_piece': {
       const notReady = handlers.checkFilesReady();
-      // Whoever writes a chunk brings it to another node then. After NO_LEADER he would wait for this one.
+      // On `TOO_FEW_COPIES` the client sends the chunk to another node. On `NO_LEADER` it would wait for this node.
       if (notReady?.code === 'NO_LEADER' && message.kind === 'chunk_write')
         sendFailure(client, message.correlation, new ConcordError('TOO_FEW_COPIES', notReady.message));
       else if (notReady !== null) sendFailure(client, message.correlation, notReady);

@@ -1,4 +1,4 @@
-/** Turns a listing by a user without `read all` into its scoped form (protocol/services/scoped.ts). */
+/** Rewrites a listing by a user without `read all` into a listing of only the names that the user can read. */
 import { decode, encode } from '../../protocol/codec.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import type { Message } from '../../protocol/messages.js';
@@ -8,7 +8,7 @@ import type { ListingScope } from '../../protocol/services/scoped.js';
 
 type OperationCall = Pick<Envelope, 'operation' | 'body'>;
 
-/** By the number of the listing that each replaces. */
+/** Maps the operation number of each listing to that of its scoped variant, and to the kind of names listed. */
 const SCOPED_OPERATIONS = new Map(
   Object.values<{ readonly number: number; readonly scoping?: ListingScope }>(OPERATIONS).flatMap(
     ({ number, scoping }) =>
@@ -16,10 +16,7 @@ const SCOPED_OPERATIONS = new Map(
   ),
 );
 
-/**
- * Returns undefined if the request is not a listing, is malformed, or lists a kind of names for which the user has no
- * permission. The returned request must still pass the permission check.
- */
+/** Returns undefined unless this is a valid listing that the user can partly read. The result must be authorized. */
 export function scopeListing(message: Message, rights: readonly Permission[]): Message | undefined {
   try {
     if (message.kind === 'read') return withScope(message, rights);

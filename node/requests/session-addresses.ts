@@ -1,12 +1,9 @@
-/**
- * The address from which each session was opened or last renewed. Not replicated: a new leader of `c` learns an address
- * from the session's next keepalive.
- */
+/** The last known client address of each session. Not replicated: a new leader learns them from the keepalives. */
 import { decode } from '../../protocol/codec.js';
 import { type Client, observeResponse } from '../network/client.js';
 import type { SessionsProvider } from '../services/sessions.js';
 
-/** Entries of ended sessions that are tolerated in addition to one per open session. */
+/** Number of addresses of ended sessions that are tolerated, in addition to one per open session. */
 const STALE_ADDRESSES_MAX = 64;
 
 export class SessionAddresses {
@@ -21,7 +18,7 @@ export class SessionAddresses {
     return this.#addresses.get(session) ?? null;
   }
 
-  /** Returns the client through which a `session.open` must be answered, so that its address is recorded. */
+  /** Wraps the client of a `session.open`. Responding through the wrapper records the new session's address. */
   watchOpen(client: Client): Client {
     return observeResponse(client, (response) => {
       if (response.kind === 'reply' && response.ok) this.record(Number(decode(response.result)), client);

@@ -1,17 +1,17 @@
-/** A process that was suspended during a request must not reject requests for as long again afterwards; ms. */
+/** Caps the charged time, so that a process that was paused during a request does not reject requests for as long. */
 const DEBT_MS_MAX = 1000;
 
 /**
  * Limits the share of the event loop that one kind of expensive request takes. Each such request is bounded, but a
- * client can pipeline thousands, and a node handles all that arrive together in one turn.
+ * client can pipeline thousands, and a node handles all that arrive together in one loop iteration.
  */
 export class WorkBudget {
   readonly #now: () => number;
   readonly #burst_ms: number;
-  /** Monotonic time until which past work counts, ms. Work counts double, which leaves half of the time to others. */
+  /** Monotonic ms at which past work is paid off. Work is charged double, which leaves half the time for other work. */
   #busyUntil = Number.NEGATIVE_INFINITY;
 
-  /** `burst_ms`: how long requests can run back to back before the budget is exhausted. */
+  /** `burst_ms` is how long requests can run back to back before the budget is exhausted. */
   constructor(now: () => number, burst_ms: number) {
     this.#now = now;
     this.#burst_ms = burst_ms;
@@ -22,7 +22,7 @@ export class WorkBudget {
     return this.#busyUntil - this.#now() > this.#burst_ms;
   }
 
-  /** Runs `work` and charges its duration. */
+  /** Runs `work` and charges its duration to the budget. */
   spend<T>(work: () => T): T {
     const start = this.#now();
     try {

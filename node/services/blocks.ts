@@ -1,29 +1,27 @@
-/** Rows sorted by key, in blocks of neighbouring rows. Every table in memory consists of these. */
+/** The data structure behind every in-memory table: rows sorted by key, in blocks of adjacent rows. */
 import type { Compare } from './keys.js';
 
-/** Rows in a block before it is split. An insert or a delete moves at most this many. */
 const BLOCK_ROWS_MAX = 512;
-/** Up to this many rows are moved faster by a loop than by `splice`. */
+/** A loop shifts up to this many rows faster than `splice` does. */
 const LOOP_ROWS_MAX = 16;
 
-/** Neighbouring rows: `values[i]` and `marks[i]` belong to `keys[i]`. A block in a table is never empty. */
+/** Adjacent rows: `values[i]` and `marks[i]` belong to `keys[i]`. A block in a table is never empty. */
 export interface RowBlock<K, V> {
   readonly keys: K[];
   readonly values: V[];
-  /** A small integer for each row. Its meaning is up to the table. */
+  /** One small integer per row, which a table can use to track changes. */
   readonly marks: number[];
-  /** At least as great as every mark of the block. */
   mark_max: number;
 }
 
-/** Sorted rows: O(log n) to find, cheap to append at the end and to remove at the front. */
+/** Sorted rows with O(log n) lookup. Appending at the end and removing from the front are cheap. */
 export class SortedBlocks<K, V> {
   size = 0;
-  /** Ordered by key, without overlaps. */
+  /** Ordered by key. The key ranges of the blocks do not overlap. */
   readonly list: RowBlock<K, V>[] = [];
-  /** Counts the changes that move rows, so that a scan knows when it has to find its place again. */
+  /** Incremented by each insert and delete, so that a running scan knows when to seek again. */
   changeCount = 0;
-  /** The result of the last `find`: the row of the key, or the place where it would be. Undefined in an empty table. */
+  /** The cursor set by `find`: the block in which the key is, or would be inserted. Undefined in an empty table. */
   block: RowBlock<K, V> | undefined;
   blockIndex = 0;
   row = 0;
@@ -33,7 +31,7 @@ export class SortedBlocks<K, V> {
     this.#compare = compare;
   }
 
-  /** Finds the row with that key; false when there is none. */
+  /** Moves the cursor to the key's row or insertion point. Returns true if the row exists. */
   find(key: K): boolean {
     this.blockIndex = this.#findBlock(key);
     const block = this.list[this.blockIndex];
@@ -43,7 +41,7 @@ export class SortedBlocks<K, V> {
     return this.row < block.keys.length && this.#compare(block.keys[this.row] as K, key) === 0;
   }
 
-  /** Adds a row at the place that `find` returned for its key. */
+  /** Inserts a row at the cursor. The caller must first call `find` with the same key. */
   insert(key: K, value: V, mark: number): void {
     this.size++;
     this.changeCount++;
@@ -51,7 +49,7 @@ export class SortedBlocks<K, V> {
     else this.#insertIntoBlock(this.block, key, value, mark);
   }
 
-  /** Removes the row that `find` returned. */
+  /** Removes the row at the cursor, which `find` has set. */
   remove(): void {
     const { block, blockIndex, row } = this;
     if (block === undefined) return;
@@ -61,13 +59,12 @@ export class SortedBlocks<K, V> {
     this.changeCount++;
   }
 
-  /** The row with the least key. */
   first(): [K, V] | undefined {
     const block = this.list[0];
     return block === undefined ? undefined : rowAt(block, 0);
   }
 
-  /** As `Table.scan`. */
+  /** Yields the rows from `from` (inclusive) to `to` (exclusive). Rows can change during the scan. */
   *scan(from?: K, to?: K): IterableIterator<[K, V]> {
     let blockIndex = from === undefined ? 0 : this.#findBlock(from);
     const start = this.list[blockIndex];
@@ -89,14 +86,14 @@ export class SortedBlocks<K, V> {
     }
   }
 
-  /** The place of the first row behind `key`: its block, and its row, which may be one past the end of the block. */
+  /** Returns [block index, row index] of the first row after `key`. The row index can be one past the block's end. */
   positionAfter(key: K): [number, number] {
     return this.find(key)
       ? [this.blockIndex, this.row + 1]
       : [this.blockIndex, this.block === undefined ? 0 : this.row];
   }
 
-  /** The block that has or would have `key`: the last one that starts at or before it, else the first. */
+  /** Returns the index of the last block that starts at or before `key`, or 0 if there is none. */
   #findBlock(key: K): number {
     let low = 0;
     let high = this.list.length - 1;
@@ -108,10 +105,10 @@ export class SortedBlocks<K, V> {
     return low;
   }
 
-  /** The first row of `block` whose key is not before `key`. */
+  /** Returns the index of the first row in `block` whose key is at least `key`. */
   #findRow(block: RowBlock<K, V>, key: K): number {
     const { keys } = block;
-    // Most new rows come behind all others.
+    // Fast path: most new keys sort after all existing keys.
     if (this.#compare(keys[keys.length - 1] as K, key) < 0) return keys.length;
     let low = 0;
     let high = keys.length - 1;
@@ -130,7 +127,7 @@ export class SortedBlocks<K, V> {
       return;
     }
     const isAppend = blockIndex === this.list.length - 1 && row === block.keys.length;
-    // Rows that arrive in order leave full blocks behind; any other full block is halved.
+    // An append starts a new block, so rows that arrive in key order fill their blocks. Otherwise split in half.
     const splitAt = isAppend ? block.keys.length : block.keys.length >>> 1;
     const { keys, values, marks, mark_max } = block;
     const next = { keys: keys.splice(splitAt), values: values.splice(splitAt), marks: marks.splice(splitAt), mark_max };
@@ -139,7 +136,7 @@ export class SortedBlocks<K, V> {
     else insertAt(block, row, key, value, mark);
   }
 
-  /** Keeps blocks few and large: removes an empty one, and joins a small one with a small neighbour. */
+  /** Keeps blocks few and large: removes an empty block, and merges a small block with a small adjacent block. */
   #compact(blockIndex: number, block: RowBlock<K, V>): void {
     if (block.keys.length === 0) {
       this.list.splice(blockIndex, 1);

@@ -1,6 +1,6 @@
 /**
- * What sessions have in a Raft group beyond the request that was checked: waiting commands and holds. Each needs a
- * permission for as long as it lasts. Services only list their claims; group-machine.ts ends the forbidden ones.
+ * Claims are a session's waiting commands and holds (such as locks) in a Raft group. A claim needs its permission for
+ * as long as it lasts. Services only list their claims; `GroupMachine` ends those whose permission was revoked.
  */
 import { type AccessRequirement, formatRequirement, type Permission } from '../../protocol/rights.js';
 import type { Revocation } from './entry.js';
@@ -12,26 +12,26 @@ export interface Claim {
   readonly need: AccessRequirement;
 }
 
-/** A pending command. A command that needs several permissions is listed once for each. */
+/** A waiting command. A command that needs several permissions is listed once for each. */
 export interface WaitClaim extends Claim {
   readonly lane: number;
 }
 
-/** A lock, permits, an in-flight message or a cache line. */
+/** Something that a session holds: a lock, semaphore permits, an in-flight message or a cache line. */
 export interface HoldClaim extends Claim {
-  /** Takes the hold from its session. Other holds may have ended since it was listed. */
+  /** Takes the hold from its session. Other holds may have ended since this hold was listed. */
   end(at: Position, effects: Effects): void;
 }
 
-/** A service with operations that are declared `lasting`. */
+/** A service whose operations can leave waiting commands or holds (those declared `lasting`). */
 export interface ClaimSource {
-  /** The commands of these sessions that wait here. The order must depend only on the rows and on `sessions`. */
+  /** Lists the sessions' waiting commands. The order must depend only on the stored rows and on `sessions`. */
   waitClaims?(sessions: ReadonlySet<number>): Iterable<WaitClaim>;
-  /** What these sessions hold here. The order must depend only on the rows and on `sessions`. */
+  /** Lists what the sessions hold in this service. The order must depend only on the stored rows and on `sessions`. */
   holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
 }
 
-/** Finds the claims that users' permissions no longer cover, for a leader's checks and when a revocation is applied. */
+/** Finds waits and holds that users' permissions no longer cover. Used by leaders and to apply a `revoke` entry. */
 export class RevocationCheck {
   readonly sessions: ReadonlySet<number>;
   readonly #rights = new Map<number, readonly Permission[]>();
@@ -41,7 +41,7 @@ export class RevocationCheck {
     this.sessions = new Set(this.#rights.keys());
   }
 
-  /** Returns a copy, so that the caller can end the claims while it iterates. */
+  /** Returns a new array, so that the caller can end the claims while it iterates. */
   findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
     const found: C[] = [];
     for (const claim of claims)
@@ -51,7 +51,6 @@ export class RevocationCheck {
   }
 }
 
-/** The outcome of a wait that has lost its permission. */
 export function rejectRevokedWait({ need }: Claim): Outcome {
   const needs = formatRequirement(need);
   return rejection('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });

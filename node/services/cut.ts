@@ -1,17 +1,16 @@
-/** A cut: the rows of a group's tables that have changed up to one moment, written in slices as bytes for a state store. */
+/** A checkpoint view: the rows of a Raft group that changed since the last checkpoint, encoded in slices. */
 import { RowPacker } from '../world/packed-rows.js';
 import type { RowStore } from './part.js';
 
-/** The beginning of all keys of a part: its name and a zero. */
+/** Returns the prefix of all of a table's keys in the state store: the table's name and a zero byte. */
 export function keyPrefixOf(name: string): Buffer {
   return Buffer.from(`${name}\0`);
 }
 
-/** A running cut. Its rows are ordered by the names of their parts and by their keys, and are as they were when it began. */
+/** Yields the changed rows as they were when the checkpoint began, ordered by table name and then by key. */
 export class CheckpointView {
   readonly #stores: readonly (readonly [name: string, store: RowStore])[];
   readonly #onDone: () => void;
-  /** Number of parts that are completely written. */
   #storesWritten = 0;
 
   constructor(stores: readonly (readonly [name: string, store: RowStore])[], onDone: () => void) {
@@ -20,8 +19,8 @@ export class CheckpointView {
   }
 
   /**
-   * The next rows, packed (packed-rows.ts), in memory of their own: about `bytes_max` bytes, exceeded by at most one row, which may be large; fewer or none
-   * when there was much to look at. Null when all rows are written. `memory`: as for RowPacker.
+   * Returns the next slice of packed rows in its own memory, or null at the end. A slice exceeds `bytes_max` by at most
+   * one row, and can be short or empty after a long scan. `memory` is passed to `RowPacker`.
    */
   next(bytes_max: number, memory?: Buffer): Buffer | null {
     const slice = new RowPacker(bytes_max, memory);
@@ -34,7 +33,7 @@ export class CheckpointView {
     return bytes.length === 0 ? null : bytes;
   }
 
-  /** All rows are durable in the state store. To be called once, after `next` has returned null. */
+  /** Must be called once, after `next` has returned null and all rows are durable in the state store. */
   onFlushed(): void {
     if (this.#storesWritten < this.#stores.length)
       throw new Error('a checkpoint view was flushed before all its rows were read');

@@ -1,7 +1,7 @@
 /**
- * The dates of a group. Counted time stands still while the cluster is stopped, and no wall clock changes it: leases use it. Dates are for what people date:
- * expiry, delays, schedules, ages of files. They follow the wall clocks of a majority, which the leader tells in entries, and never go backwards. Before the
- * first of these entries, a date is the counted time. Dates go on from there, so that no stored number has to be rewritten.
+ * A Raft group's replicated wall-clock time (`date`), for expiry, delays, schedules and file ages. Unlike cluster time,
+ * which leases use, it includes downtime. It follows a majority's clocks (`wall`), which the leader logs in timestamp
+ * entries, and never decreases. It starts out equal to cluster time, so that no stored time has to be rewritten.
  */
 import { tuple, u53 } from '../../protocol/fields.js';
 import { numberKey } from './keys.js';
@@ -11,28 +11,24 @@ import { numberRow, plainRow } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
-/** When dates are ahead of the clocks by more than this, ms, the clocks are taken to have been set, and dates go on by counted time. */
+/** If the timeline is further ahead of the clocks than this, it assumes a clock reset and follows cluster time. */
 const AHEAD_MS_MAX = 3_600_000;
 
-/**
- * [counted time of the last entry, its date, what the clocks said (0: not known), ms by which the date was ahead of them, index of the last entry that set
- * dates forward].
- */
+/** The last timestamp entry, as a `TimelineRow`. `wall` is 0 if unknown; `ahead` is the lead over the clocks in ms. */
 const ROW = tuple(u53, u53, u53, u53, u53);
 type TimelineRow = readonly [clusterTime: number, date: number, wall: number, ahead: number, lastJump: number];
 const ROW_KEY = 0;
 
 export class WallClockTimeline {
   readonly #table: Table<number, TimelineRow>;
-  /** The only row of the table. */
   #row: TimelineRow | undefined;
-  /** The spread of the last date entry, ms. */
+  /** How much later than the last logged clock reading the true time can be, in ms. */
   spread = 0;
-  /** Has a row only while the spread is not 0. */
+  /** Stores `spread`, and has no row while that is 0. */
   readonly #spreadTable: Table<number, number>;
-  /** The estimated wall time of the last date entry if that entry had none, ms since 1970; otherwise 0. */
+  /** Estimated Unix time in ms of the last timestamp entry, if that entry had no clock reading; otherwise 0. */
   #estimate = 0;
-  /** Has a row only while the estimate is not 0. */
+  /** Stores `#estimate`, and has no row while that is 0. */
   readonly #estimateTable: Table<number, number>;
 
   constructor(tables: Tables) {
@@ -41,25 +37,23 @@ export class WallClockTimeline {
     this.#estimateTable = tables.open('dates.estimate', numberKey, { ...numberRow, since: 5 });
   }
 
-  /** Reads the row back, if there is one. */
   onRestored(): void {
     this.#row = this.#table.get(ROW_KEY);
     this.spread = this.#spreadTable.get(ROW_KEY) ?? 0;
     this.#estimate = this.#estimateTable.get(ROW_KEY) ?? 0;
   }
 
-  /** True when an entry has told a date. */
   get hasTimestamp(): boolean {
     return this.#row !== undefined;
   }
 
-  /** Index of the last entry that set dates forward, beyond the counted time, or 0. */
+  /** Index of the last entry that advanced the timeline by more than the elapsed cluster time, or 0. */
   get lastJump(): number {
     const [, , , , lastJump = 0] = this.#row ?? [];
     return lastJump;
   }
 
-  /** The date at a counted time, ms, which must not be before that of the last entry. */
+  /** Converts a cluster time to a timeline value, in ms. `time` must not precede the last timestamp entry. */
   dateAt(time: number): number {
     const row = this.#row;
     if (row === undefined) return time;
@@ -67,7 +61,7 @@ export class WallClockTimeline {
     return date + Math.max(minimumAdvance(time - clusterTime), time - clusterTime - ahead);
   }
 
-  /** The wall time at a counted time, ms since 1970, continued from the last one that was logged; 0 if there is none. */
+  /** Extrapolates the last logged clock reading to a cluster time. Returns Unix time in ms, or 0 if unknown. */
   wallAt(time: number): number {
     const row = this.#row;
     if (row === undefined) return 0;
@@ -76,7 +70,7 @@ export class WallClockTimeline {
     return known === 0 ? 0 : known + time - clusterTime;
   }
 
-  /** The counted time at which that date is reached if no further entry tells the clocks, ms; Infinity for never. */
+  /** Returns the cluster time at which the timeline reaches `date` if no timestamp is logged; Infinity for never. */
   clusterTimeOf(date: number): number {
     const row = this.#row;
     if (row === undefined) return date;
@@ -85,16 +79,16 @@ export class WallClockTimeline {
     return clusterTime + Math.min(Math.ceil((remaining * 5) / 4), remaining + ahead);
   }
 
-  /** The date at a counted time when the clocks of a majority say `wall` (0: not known). `last`: counted time of the last entry, as in `tell`. */
+  /** Returns the timeline value that a timestamp entry with the clock reading `wall` (0: unknown) would set. */
   previewDate(time: number, lastEntryTime: number, wall: number, spread = 0): number {
     const [date] = this.#computeNext(wall, spread, false, time, lastEntryTime);
     return date;
   }
 
   /**
-   * An entry tells that the clocks of a majority say `wall`, ms since 1970. 0: they are not known, nor how long the cluster was stopped. `set`: the clocks may
-   * have been set since the last such entry. In both cases dates go on by counted time.
-   * `spread`: how much later than `wall` the true time can be, ms. Only entries of version 4 have one.
+   * Applies a timestamp entry. `wall` is the Unix time in ms on a majority's clocks, or 0 if that time, and so the
+   * downtime, is unknown. If `wall` is 0 or the clocks may have been reset, the timeline advances by cluster time.
+   * `spread` is how much later than `wall` the true time can be, in ms (entries of version 4 only).
    */
   applyTimestamp(
     wall: number,
@@ -118,8 +112,8 @@ export class WallClockTimeline {
   }
 
   /**
-   * The next date, and how far it is ahead of the clocks. The clocks may be behind the counted time, if that ran fast. Since dates never go backwards, they
-   * then advance more slowly than time until the clocks have caught up.
+   * Computes the next timeline value and its lead over the clocks, which arises if cluster time ran fast. The timeline
+   * cannot run backwards, so it then runs slowly until the clocks have caught up.
    */
   #computeNext(
     wall: number,
@@ -137,20 +131,16 @@ export class WallClockTimeline {
   }
 }
 
-/**
- * The time that has certainly passed between two date entries, ms. `advance`: the difference of their wall times.
- * `before`, `after`: their spreads. `counted`: the counted time between them.
- */
+/** Returns the ms that have certainly passed between two timestamps whose clock readings differ by `advance`. */
 function provenElapsed(advance: number, oldSpread: number, newSpread: number, elapsed_ms: number): number {
   if (oldSpread === 0 && newSpread === 0) return advance;
-  // Either end of a spread can be the true time, so the clocks prove only the gap between the two ranges.
+  // Each clock reading is a range that contains the true time, so only the gap between the two ranges is certain.
   const proven = advance - oldSpread;
-  // Counted time is a lower bound too, unless the leader's monotonic clock runs fast, which it does by at most 5 %.
+  // Elapsed cluster time is a lower bound too, except that the leader's monotonic clock can run up to 5 % fast.
   const slowerEnd = Math.min(advance, advance + newSpread - oldSpread);
   return Math.max(proven, Math.min(elapsed_ms, slowerEnd), Math.floor((elapsed_ms * 19) / 20));
 }
 
-/** The least by which a date advances in that counted time, ms. */
 function minimumAdvance(elapsed_ms: number): number {
   return Math.floor((elapsed_ms * 4) / 5);
 }

@@ -1,7 +1,7 @@
 /**
- * A digest of a group's logical state, computed incrementally from the stored rows of a checkpoint. Replicas that have
- * applied the same entries get the same digest, even though their stores differ: they split messages into pages at
- * different points, keep rows in the formats of earlier releases, and may word errors differently.
+ * A digest of a Raft group's logical state, computed incrementally from the stored rows of a checkpoint. Replicas that
+ * have applied the same entries get the same digest, although their stores differ: they split messages into pages at
+ * different points, keep rows in the formats of earlier releases, and can word errors differently.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { decode, encodeBorrowed } from '../../protocol/codec.js';
@@ -10,15 +10,14 @@ import { BodiesRow, decodeStatesRow, PAGE_KEY, ROW_KIND } from './messages/rows.
 import { NEW_BITS, REMOVED_BITS } from './messages/states.js';
 import type { Tables } from './tables.js';
 
-/** Raise this when the same logical state gets another digest: only digests of equal versions are compared. */
+/** Increment this if the digest of an unchanged logical state changes. Only equal versions are compared. */
 export const DIGEST_VERSION = 1;
 
-/** The hash of each table that has rows, ordered by name. */
 export type TableHashes = readonly (readonly [table: string, hash: string])[];
 
 const HASH_LENGTH = 32;
 
-/** A stored page of messages whose row of states, if it has one, is the next row. */
+/** A stored page of message bodies. The page's message states, if it has any, are in the next row. */
 interface MessagePage {
   readonly table: string;
   readonly backlog: string;
@@ -32,18 +31,18 @@ export class StateDigest {
   readonly #length = Buffer.alloc(4);
   #page: MessagePage | undefined;
 
-  /** `tables` provides only the row formats, so its contents may change meanwhile. */
+  /** `tables` provides only the row formats, so its contents can change while the digest is computed. */
   constructor(tables: Tables) {
     this.#tables = tables;
   }
 
-  /** Adds a row of the state store. Rows must come in ascending order of their keys. */
+  /** Hashes a row of the state store. The caller must add rows in ascending key order. */
   add(storedKey: Buffer, value: Buffer): void {
     const end = storedKey.indexOf(0);
     const table = storedKey.toString('utf8', 0, Math.max(0, end));
     const key = storedKey.subarray(end + 1);
     const { store, codec } = this.#tables.lookUp(table);
-    // The empty key holds a table's row count, which is derived too.
+    // Skip derived data, including a table's row count, which is stored under the empty key.
     if (store?.isDerived === true || key.length === 0) return;
     try {
       if (store instanceof MessageStore) this.#addMessages(table, key, value);
@@ -53,7 +52,7 @@ export class StateDigest {
         this.#hash(table, key, encodeBorrowed(logical(codec.row.unpack(decode(value), codec.key.decode(key)))));
       }
     } catch {
-      // A row that does not decode has no logical value. Its bytes still show whether the replicas differ.
+      // A row that does not decode has no logical value, but its bytes still show whether the replicas differ.
       this.#hash(table, key, value);
     }
   }
@@ -75,7 +74,9 @@ export class StateDigest {
     this.#page = { table, backlog, base, row: new BodiesRow(value) };
   }
 
-  /** Hashes the messages of the pending page one by one. Without `states`, all of them are new. */
+  /**
+   * Hashes each message of the pending page. If `states` is undefined, all its messages are in the state `NEW_BITS`.
+   */
   #hashPage(states?: Buffer): void {
     if (this.#page === undefined) return;
     const { table, backlog, base, row } = this.#page;

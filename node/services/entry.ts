@@ -1,4 +1,4 @@
-/** The entries in a group's log that its state machine applies: one kind byte, followed by the payload of that kind. */
+/** Encodes and decodes the log entries that a state machine applies: one kind byte, followed by a payload. */
 import { decode, encode } from '../../protocol/codec.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
@@ -6,61 +6,60 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Permission } from '../../protocol/rights.js';
 import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/services/users.js';
 
-/** Kind bytes. 0 to 15 belong to the consensus core. Numbers are never used twice. */
+/** The first byte of each kind of log entry. 0 to 15 belong to the Raft core. Numbers are never reused. */
 export const ENTRY_KINDS = {
-  /** A command of a session that has a lane in this group: its envelope. */
+  /** A command of a session that already has a lane in this Raft group. The payload is the command's envelope. */
   command: 16,
-  /** A command of a session that may have no lane: an index of `c` at which the session was open (48 bits), then the envelope. */
+  /** A command whose session may have no lane yet: [48-bit index of group `c` at which it was open, envelope]. */
   firstCommand: 17,
-  /** Sessions have ended by an index of `c`: [index, ids]. Only in shards. */
+  /** Removes ended sessions from a shard: [index of group `c` by which they had ended, session IDs]. */
   sweep: 18,
-  /** Sessions were not renewed in time: [ids]. Only in group `c`. */
+  /** Ends sessions that were not renewed within their TTL: [session IDs]. Only in group `c`. */
   expire: 19,
-  /** Has no content: it only lets cluster time pass, so that waits end. */
+  /** An empty entry that only advances cluster time, so that waiting commands can time out. */
   tick: 20,
-  /** No holder of a lock has a token below this one: [floor]. Only in shards. */
+  /** Sets a shard's minimum fencing token, below which no lock holder has a token: [minimum]. */
   fences: 21,
   /**
-   * The date by the wall clocks of a majority: [ms since 1970 or 0, whether the clocks may have been set since the last
-   * such entry]. Version 3. Version 4 can append the spread: how much later the true time can be, ms.
+   * A timestamp entry (version 3): [Unix time in ms on a majority's clocks or 0, whether the clocks may have been reset
+   * since the last timestamp]. Version 4 can append the spread: how much later the true time can be, in ms.
    */
   date: 22,
-  /** Next times of schedules with cron expressions: [date, [[queue, name, `made`, next date or 0 for never]...]], dates in ms since 1970. In shards. Version 3. */
+  /** The next runs of cron schedules in a shard (version 3): [current Unix time in ms, [`PlannedRun`...]]. */
   plan: 23,
-  /** Has no content: every replica computes a digest of its state as of this entry (digest.ts). Version 4. */
+  /** An empty entry that makes every replica hash its state, for comparison. Version 4. */
   digest: 24,
-  /** Replaces `plan` with times that follow the wall clock: [[queue, name, `made`, `last`, next, problem]...]. In shards. Version 4. */
+  /** Replaces `plan` with run times that follow the wall clock: [`WallPlannedRun`...]. In shards; version 4. */
   wallPlan: 25,
-  /** Ends the waits and holds of sessions that these permissions do not cover: [[rights, [ids]]...]. Version 4. */
+  /** Ends the sessions' waits and holds that the permissions do not cover: [[rights, session IDs]...]. Version 4. */
   revoke: 26,
-  /** A `date` directly before a `revoke`. What is due happens in that entry, once forbidden waits have ended. Version 4. */
+  /** A timestamp directly before a `revoke` entry, which runs the due work after ending forbidden waits. Version 4. */
   deferredDate: 27,
-  /** The cluster has its first members: [full name, number of shards, copies of each, [newcomers]]. This and the following in group `c`. */
+  /** Bootstraps the cluster: [full name, shard count, replication factor, initial members]. Only in group `c`. */
   found: 32,
-  /** Shards should have other replicas: [moves]. */
+  /** Changes the target replicas of shards: [`ShardMove`...]. Only in group `c`. */
   place: 33,
-  /** Shards have the wanted replicas: [[group, epoch]...]. */
+  /** Records that shards have reached their target replicas: [[group, epoch]...]. Only in group `c`. */
   settled: 34,
-  /** Leaving members no longer have a replica of any group: [[id, since]...]. */
+  /** Removes leaving members that no longer host any replica: [[id, since]...]. Only in group `c`. */
   gone: 35,
 } as const;
 
-/** Most sessions in one sweep or expiry; further ones wait for the next entry. */
+/** Maximum number of sessions in one `sweep` or `expire` entry. Further sessions wait for the next entry. */
 export const ENTRY_SESSIONS_MAX = 10_000;
 
-/** Maximum number of users in a `revoke` entry. The permissions of one user can take 50 KB. */
+/** A `revoke` entry has at most this many users, because the permissions of one user can take 50 KB. */
 const REVOCATIONS_MAX = 16;
 
-/** Most schedules that one entry plans. Further ones are planned by the next entry. */
+/** Maximum number of schedules in one `plan` entry. Further schedules wait for the next entry. */
 export const PLANS_MAX = 100;
 
-/** The next time of a schedule, ms since 1970; 0 for never. `made`: index of the entry that made the schedule or last changed its times. */
+/** A schedule's next run (Unix ms; 0: never). `made` is the index of the entry that last set its timing. */
 export type PlannedRun = readonly [queue: string, name: string, made: number, next: number];
 
-/** Maximum number of schedules in a `wallPlan` entry. */
 export const WALL_PLANS_MAX = 1000;
 
-/** A `Plan` that is ignored unless the schedule still has that `made` and `last`. See `CronState` for the fields. */
+/** A schedule's next run, ignored unless the schedule still has this `made` and `last`. See `PlannedCron`. */
 export type WallPlannedRun = readonly [
   queue: string,
   name: string,
@@ -70,19 +69,19 @@ export type WallPlannedRun = readonly [
   problem: string,
 ];
 
-/** A node as it comes to a cluster, with the incarnation of its data. */
+/** A node that joins the cluster. `incarnation` is the random ID of its data directory. */
 export type JoiningNode = readonly [id: string, address: string, incarnation: string];
 
-/** Where a shard should be from now on, unless its epoch has changed. `leader` may be ''. */
+/** A shard's new target replicas and preferred leader (or ''). Ignored if the shard's epoch has changed. */
 export type ShardMove = readonly [group: string, epoch: number, replicas: readonly string[], leader: string];
 
-/** The permissions that a user has left, and that user's sessions. */
+/** A user's remaining permissions, and that user's sessions. */
 export interface Revocation {
   readonly rights: readonly Permission[];
   readonly sessions: readonly number[];
 }
 
-/** A decoded entry. The body of an envelope is a slice of the entry's bytes. */
+/** A decoded log entry. The body of an envelope shares memory with the entry's bytes. */
 export type DecodedEntry =
   | { readonly kind: 'command'; readonly envelope: Envelope }
   | { readonly kind: 'firstCommand'; readonly openAtIndex: number; readonly envelope: Envelope }
@@ -111,7 +110,7 @@ export type DecodedEntry =
   | { readonly kind: 'settled'; readonly shards: readonly (readonly [group: string, epoch: number])[] }
   | { readonly kind: 'gone'; readonly members: readonly (readonly [id: string, since: number])[] };
 
-/** An entry that no client has sent. */
+/** A log entry that a leader generates, as opposed to a client's command. */
 export type InternalEntry = Exclude<DecodedEntry, { envelope: Envelope }>;
 
 const INDEX_BYTES = 6;
@@ -134,29 +133,27 @@ const REMOVAL = list(tuple(id, u53), LIMITS.members_max);
 const TICK: DecodedEntry = { kind: 'tick' };
 const DIGEST: DecodedEntry = { kind: 'digest' };
 
-/** The entry of a command. `envelope`: the bytes that came from the client. */
 export function encodeCommandEntry(envelope: Buffer): Buffer {
   return withHeader(ENTRY_KINDS.command, 1, envelope);
 }
 
-/** The entry of a command whose session may have no lane in this shard. `alive`: an index of `c`, below 2^48, at which the session was open. */
+/** For a session that may have no lane in the shard. It was open at `openAtIndex` (below 2^48) of group `c`. */
 export function encodeFirstCommandEntry(openAtIndex: number, envelope: Buffer): Buffer {
   const bytes = withHeader(ENTRY_KINDS.firstCommand, 1 + INDEX_BYTES, envelope);
   bytes.writeUIntBE(openAtIndex, 1, INDEX_BYTES);
   return bytes;
 }
 
-/** The entry that removes at most ENTRY_SESSIONS_MAX sessions from a shard. All of them have ended by the index `horizon` of `c`. */
+/** Removes up to `ENTRY_SESSIONS_MAX` sessions from a shard. They all had ended by index `horizon` of group `c`. */
 export function encodeSweepEntry(horizon: number, sessions: readonly number[]): Buffer {
   return withHeader(ENTRY_KINDS.sweep, 1, encode([horizon, sessions]));
 }
 
-/** The entry that ends at most ENTRY_SESSIONS_MAX sessions in `c` whose TTL has passed. */
 export function encodeExpireEntry(sessions: readonly number[]): Buffer {
   return withHeader(ENTRY_KINDS.expire, 1, encode(sessions));
 }
 
-/** The entries that apply these revocations, each with at most ENTRY_SESSIONS_MAX sessions. */
+/** Splits the revocations into entries of at most `ENTRY_SESSIONS_MAX` sessions each. */
 export function encodeRevokeEntries(revocations: readonly Revocation[]): Buffer[] {
   const entries: unknown[][] = [];
   let capacity = 0;
@@ -174,39 +171,36 @@ export function encodeRevokeEntries(revocations: readonly Revocation[]): Buffer[
   return entries.map((rows) => withHeader(ENTRY_KINDS.revoke, 1, encode(rows)));
 }
 
-/** The entry that only lets cluster time pass. */
 export function encodeTickEntry(): Buffer {
   return Buffer.from([ENTRY_KINDS.tick]);
 }
 
-/** The entry at which the replicas compare their state. */
 export function encodeDigestEntry(): Buffer {
   return Buffer.from([ENTRY_KINDS.digest]);
 }
 
-/** The entry after which a shard refuses tokens below `floor`, and forgets them. */
+/** After this entry, a shard rejects fencing tokens below `floor` and deletes its records of them. */
 export function encodeFencesEntry(floor: number): Buffer {
   return withHeader(ENTRY_KINDS.fences, 1, encode([floor]));
 }
 
-/** The entry that tells the date by the wall clocks of a majority, 0 when it is not known, and whether clocks may have been set. See dates.ts. */
+/** `wall` is the Unix time in ms on the clocks of a majority, or 0 if unknown. See `WallClockTimeline`. */
 export function encodeTimestampEntry(wall: number, isClockReset: boolean, spread = 0): Buffer {
   return withHeader(ENTRY_KINDS.date, 1, encode(spread === 0 ? [wall, isClockReset] : [wall, isClockReset, spread]));
 }
 
-/** An entry with the next times of at most PLANS_MAX schedules. `wall`: the present date, ms since 1970. */
+/** `wall` is the current Unix time in ms. The caller must pass at most `PLANS_MAX` schedules. */
 export function encodePlanEntry(wall: number, plans: readonly PlannedRun[]): Buffer {
   return withHeader(ENTRY_KINDS.plan, 1, encode([wall, plans]));
 }
 
-/** An entry with the next times of at most WALL_PLANS_MAX schedules. */
 export function encodeWallPlanEntry(plans: readonly WallPlannedRun[]): Buffer {
   return withHeader(ENTRY_KINDS.wallPlan, 1, encode(plans));
 }
 
 /**
- * The entry that founds the cluster with that full name: 1 to LIMITS.shards_max `shards`, with at least 1 of `copies` each. `members` are the configuration
- * with which every replica of every group has begun. Has no effect once there are members.
+ * `cluster` is the full name, `shards` is 1 to `LIMITS.shards_max`, and `copies` is at least 1. `members` must be the
+ * initial configuration of every Raft group. The entry has no effect if the cluster already has members.
  */
 export function encodeBootstrapEntry(
   cluster: string,
@@ -217,25 +211,25 @@ export function encodeBootstrapEntry(
   return withHeader(ENTRY_KINDS.found, 1, encode([cluster, shards, copies, members]));
 }
 
-/** The entry that changes where shards should be. A move has no effect if its epoch is over, or if one of its replicas is no member. */
+/** A shard move has no effect if its epoch is outdated, or if one of its target replicas is not a member. */
 export function encodePlaceEntry(moves: readonly ShardMove[]): Buffer {
   return withHeader(ENTRY_KINDS.place, 1, encode(moves));
 }
 
-/** The entry that records that shards have the replicas which were wanted at these epochs. */
+/** Records that each shard has reached the target replicas of the given epoch. */
 export function encodeSettledEntry(shards: readonly (readonly [group: string, epoch: number])[]): Buffer {
   return withHeader(ENTRY_KINDS.settled, 1, encode(shards));
 }
 
 /**
- * The entry that removes members for good, each with the `since` of its row, which changes when the node joins again. Before it is proposed, the members have
- * to be leaving and, after that, in no configuration of any group.
+ * Removes members permanently. `since` comes from the member's row, and changes if the node rejoins. The proposer must
+ * have seen each member in the state `leaving` and, after that, absent from every Raft group's configuration.
  */
 export function encodeRemovalEntry(members: readonly (readonly [id: string, since: number])[]): Buffer {
   return withHeader(ENTRY_KINDS.gone, 1, encode(members));
 }
 
-/** Decodes an entry; undefined when its kind is not known here, or its payload does not fit the kind. */
+/** Returns undefined if the entry's kind is unknown to this release or its payload is malformed. */
 export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
   try {
     switch (bytes[0]) {

@@ -1,23 +1,21 @@
-/** Describes entries of the log for people: short, in one line, safe to print. */
+/** Describes Raft log entries as one short, human-readable line that is safe to print. */
 import { decode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { DEFAULT_QUEUE, type DeclaredOperation, findOperation } from '../../protocol/operations.js';
 import { decodeEntry, type InternalEntry, type ShardMove } from './entry.js';
 
-/** The description of an entry. */
 export interface EntryDescription {
   readonly kind: 'command' | InternalEntry['kind'] | 'unknown';
-  /** 0 when the entry is no command of a session. */
+  /** The session that sent the command, or 0 if the entry is not a session's command. */
   readonly session: number;
-  /** For example `enqueue(5)`, `jobs: dequeue` or `open session cli-1 10s`. At most 80 characters, without control characters. */
+  /** For example `enqueue(5)` or `open session cli-1 10s`. At most 80 characters, without control characters. */
   readonly command: string;
-  /** Length of the entry. */
   readonly bytes: number;
 }
 
 const COMMAND_LENGTH_MAX = 80;
 
-/** Describes any entry, even a malformed one. */
+/** Describes any log entry, even a malformed one. */
 export function explainEntry(bytes: Buffer): EntryDescription {
   const entry = decodeEntry(bytes);
   const explain = (kind: EntryDescription['kind'], session: number, text: string): EntryDescription => ({
@@ -77,7 +75,7 @@ export function explainEntry(bytes: Buffer): EntryDescription {
   }
 }
 
-/** The name of the operation in an entry, or the kind of an entry that is not a command. Contains no user data. */
+/** Returns a command's operation name, or the kind of any other entry. The result contains no user data. */
 export function operationNameOf(bytes: Buffer): string {
   const entry = decodeEntry(bytes);
   if (entry === undefined || !('envelope' in entry)) return entry?.kind ?? 'unknown';
@@ -112,7 +110,6 @@ function formatSessionCount(count: number): string {
   return count === 1 ? '1 session' : `${count} sessions`;
 }
 
-/** The first elements of the rows. */
 function joinIds(rows: readonly (readonly [string, ...unknown[]])[]): string {
   return rows.map(([id]) => id).join(' ');
 }
@@ -121,7 +118,7 @@ function formatMove([group, , replicas, leader]: ShardMove): string {
   return `${group} on ${replicas.join(' ')}${leader === '' ? '' : ` led by ${leader}`}`;
 }
 
-/** One line without characters that could move the cursor, or hide or reorder text. */
+/** Truncates the text, and replaces characters that could move the cursor, or hide or reorder text. */
 function toPrintable(text: string): string {
   const characters = [...text.replace(/[\p{Cc}\p{Cf}\p{Cs}\p{Co}\p{Zl}\p{Zp}]/gu, '\ufffd')];
   if (characters.length <= COMMAND_LENGTH_MAX) return characters.join('');

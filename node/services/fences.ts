@@ -1,7 +1,6 @@
 /**
- * The fencing tokens that a group knows: for each lock that fenced commands have named, the greatest token, and a floor below which no holder has a token. A
- * fenced command with a smaller token is refused, and so is a fenced read: so a client that reads and then writes with its fence never overwrites the work of a
- * later holder.
+ * A Raft group's highest fencing token for each lock, and a minimum token (`floor`) for all locks. Commands and reads
+ * with a lower token are rejected, so a read-modify-write never overwrites the work of a later lock holder.
  */
 import { type Fence, formatFence } from '../../protocol/fence.js';
 import { stringKey, tupleKey } from './keys.js';
@@ -10,11 +9,11 @@ import { numberRow } from './stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from './table.js';
 import type { Tables } from './tables.js';
 
-/** Most locks whose tokens a group remembers. Beyond that, fenced commands for other locks are refused with LOCK_LIMIT until some are forgotten. */
+/** Beyond this many tracked locks, commands that are fenced by any other lock fail with `LOCK_LIMIT`. */
 const TRACKED_LOCKS_MAX = 200_000;
-/** Most locks that are forgotten when the floor rises; the others are forgotten the next time. */
+/** Maximum number of stored tokens deleted per increase of the minimum token. The next increase deletes more. */
 export const PRUNED_TOKENS_MAX = 10_000;
-/** Locks that are forgotten when one is added. Two for one, so that a group whose floor rises by itself gets rid of them too. */
+/** Two stale tokens are deleted per new lock, so the table also shrinks in a group that never calls `raiseFloor`. */
 const PRUNED_PER_NEW_LOCK = 2;
 
 const FLOOR_KEY = 'floor';
@@ -23,20 +22,17 @@ type LockToken = readonly [token: number, lock: string];
 
 const lockTokenKey = tupleKey('number', 'string');
 
-/** Returns the lowest token that a holder can have, as of the state before the entry at `index`. */
+/** Returns the lowest fencing token that any lock holder can have, as of the state before the entry at `index`. */
 export type TokenFloorSource = (index: number) => number;
 
-/** The tokens that one group has seen. */
 export class FencingTokens {
-  /** lock -> its greatest token so far, called its mark. */
   readonly #highestTokens: Table<string, number>;
-  /** Derived from `seen`: the marks by token. */
   readonly #byToken: SortedIndex<LockToken, true> = createIndex(lockTokenKey.compare);
   readonly #floorTable: Table<string, number>;
   readonly #locks_max: number;
   readonly #ownFloor: TokenFloorSource | undefined;
 
-  /** `ownFloor`: only in the group that keeps the locks. All others get their floor by `raise`. */
+  /** Only the Raft group that stores the locks passes `ownFloor`. Shards get their minimum from `raiseFloor`. */
   constructor(tables: Tables, locks_max: number = TRACKED_LOCKS_MAX, ownFloor?: TokenFloorSource) {
     this.#highestTokens = tables.open('fences.seen', stringKey, numberRow);
     this.#floorTable = tables.open('fences.numbers', stringKey, numberRow);
@@ -44,27 +40,25 @@ export class FencingTokens {
     this.#ownFloor = ownFloor;
   }
 
-  /** Rebuilds the index after the marks were read back. */
   onRestored(): void {
     for (const [lock, token] of this.#highestTokens.scan()) this.#byToken.put([token, lock], true);
   }
 
-  /** Number of locks whose tokens are remembered. */
   get size(): number {
     return this.#highestTokens.size;
   }
 
-  /** The lowest remembered token, or Infinity. */
+  /** The lowest stored fencing token, or Infinity. */
   get lowest(): number {
     return earliest(this.#byToken);
   }
 
-  /** Lower tokens than this are refused for every lock. */
+  /** Returns the minimum fencing token. Lower tokens are rejected for every lock. */
   floor(index: number): number {
     return this.#ownFloor?.(index) ?? this.#floorTable.get(FLOOR_KEY) ?? 0;
   }
 
-  /** Checks the fence of a command in the entry at `index`. Returns a refusal, or undefined when the command may be executed: then its token is remembered. */
+  /** Checks a command's fencing token. Returns a rejection, or records the token and returns undefined. */
   checkAndRecord(fence: Fence, index: number): Outcome | undefined {
     const { lock, token } = fence;
     const highest = this.#highestTokens.get(lock) ?? 0;
@@ -86,7 +80,7 @@ export class FencingTokens {
     return undefined;
   }
 
-  /** Raises the floor, and forgets lower marks. They are not missed, because the floor refuses every token that such a mark would refuse. */
+  /** Raises the minimum token and deletes stored tokens below it. The minimum rejects all that they would reject. */
   raiseFloor(floor: number): void {
     if (floor > this.floor(0)) this.#floorTable.put(FLOOR_KEY, floor);
     this.#prune(this.floor(0), PRUNED_TOKENS_MAX);
@@ -108,7 +102,7 @@ export class FencingTokens {
   }
 }
 
-/** The refusal of a token that is too old. `seen`: the greatest token of its lock, 0 when none is remembered. */
+/** `seen` is the highest token seen for the lock, or 0 if none is stored. */
 export function rejectStaleToken(fence: Fence, seen: number, floor = 0): Outcome {
   const reason =
     fence.token < seen ? `the newer token ${seen} has already been used` : `tokens below ${floor} are no longer held`;

@@ -1,18 +1,17 @@
 /**
- * Patterns with `*` (any text) and `?` (any character). Patterns come from clients and a listing matches one against
- * up to 250,000 names, so matching never backtracks: it takes one pass over the name.
+ * Glob patterns with `*` (any text) and `?` (any character). Patterns come from clients, and a listing matches a
+ * pattern against up to 250,000 names, so matching never backtracks: it takes one pass over the name.
  */
 
-/** Compiled patterns that are cached. The cache never affects a result. */
+/** Capacity of the cache of compiled patterns. The cache never affects a result. */
 const CACHED_PATTERNS_MAX = 256;
 const patternCache = new Map<string, readonly GlobSegment[]>();
 
-/** True when the pattern matches the whole name. */
 export function matchesGlob(name: string, pattern: string): boolean {
   return matchesSegments(name, segmentsOf(pattern));
 }
 
-/** Like `fitsGlob`, but faster if one pattern is matched against many names. */
+/** Returns a matcher that is faster than `matchesGlob` if one pattern is tested against many names. */
 export function compileGlob(pattern: string): (name: string) => boolean {
   const segments = segmentsOf(pattern);
   return (name) => matchesSegments(name, segments);
@@ -24,14 +23,13 @@ function matchesSegments(name: string, segments: readonly GlobSegment[]): boolea
   const last = segments[segments.length - 1] as GlobSegment;
   const end = name.length - last.length;
   if (end < first.length || !first.matchesAt(name, 0) || !last.matchesAt(name, end)) return false;
-  // The leftmost match of a segment leaves the most room for the following ones.
+  // Taking the leftmost match of a segment leaves the most characters for the following segments.
   let offset = first.length;
   for (let i = 1; i < segments.length - 1 && offset <= end; i++)
     offset = (segments[i] as GlobSegment).findMatchEnd(name, offset);
   return offset <= end;
 }
 
-/** The text with which every matching name begins. */
 export function literalPrefixOf(pattern: string): string {
   return /^[^*?]*/.exec(pattern)?.[0] ?? '';
 }
@@ -48,7 +46,7 @@ function segmentsOf(pattern: string): readonly GlobSegment[] {
 
 const ANY_CHARACTER = '?'.charCodeAt(0);
 
-/** A part of a pattern without `*`. */
+/** A piece of a glob pattern that contains no `*`. */
 class GlobSegment {
   readonly length: number;
   readonly #text: string;
@@ -61,7 +59,7 @@ class GlobSegment {
     this.#isLiteral = !text.includes('?');
   }
 
-  /** The name must have room for the segment at `start`. */
+  /** The caller must ensure that the segment ends within `name` when it is placed at `start`. */
   matchesAt(name: string, start: number): boolean {
     if (this.#isLiteral) return name.startsWith(this.#text, start);
     for (let i = 0; i < this.length; i++) {
@@ -71,7 +69,7 @@ class GlobSegment {
     return true;
   }
 
-  /** The end of the first match at or after `from`, or Infinity. */
+  /** Returns the end offset of the first match at or after `from`, or Infinity. */
   findMatchEnd(name: string, from: number): number {
     if (this.#isLiteral) {
       const start = name.indexOf(this.#text, from);
@@ -82,12 +80,11 @@ class GlobSegment {
   }
 }
 
-/** Shift-and search: bit i of the state is set if the last i + 1 characters match the beginning of the text. */
+/** Shift-and search: bit i of the state is set if the last i + 1 characters match the start of the pattern. */
 class ShiftAndSearch {
   readonly #lastBit: number;
-  /** The positions of `?`. */
   readonly #anyMask: Int32Array;
-  /** By character code, the positions that it matches. */
+  /** For each character code, a bit mask of the pattern positions that the character matches. */
   readonly #masks: (Int32Array | undefined)[] = [];
   readonly #state: Int32Array;
 
@@ -110,7 +107,7 @@ class ShiftAndSearch {
     const state = this.#state.fill(0);
     for (let offset = from; offset < name.length; offset++) {
       const mask = this.#masks[name.charCodeAt(offset)] ?? this.#anyMask;
-      // Lower bits cannot reach the end of the text before the name ends, and higher bits cannot be set yet.
+      // Lower bits cannot reach the end of the pattern before the name ends, and higher bits cannot be set yet.
       const lowest = Math.max(0, last - (name.length - offset)) >> 5;
       const highest = Math.min(last, offset - from) >> 5;
       let carry = 1;

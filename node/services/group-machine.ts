@@ -1,4 +1,4 @@
-/** The state machine of one group: its services, and the lanes of sessions that run each command once. All replicas that get the same entries have the same state. */
+/** The deterministic state machine of a Raft group: applies log entries to its services, each command exactly once. */
 import type { Envelope } from '../../protocol/envelope.js';
 import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -38,25 +38,22 @@ import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 import { NULL_VALUE } from './values.js';
 
-/** A command that was pending and now has its outcome. */
+/** A waiting command that has received its final outcome. */
 export interface SettledCommand {
   readonly session: number;
   readonly lane: number;
   readonly outcome: Outcome;
 }
 
-/** The result of applying an entry. */
 export interface ApplyResult {
-  /** The session and the lane number of the command; 0 when the entry was no command. */
+  /** The session that sent the command; `lane` is its sequence number. Both are 0 if the entry was not a command. */
   readonly session: number;
   readonly lane: number;
-  /** The outcome of the command; undefined when the entry was no command. */
   readonly outcome: Outcome | undefined;
-  /** In the order in which the commands were settled. */
+  /** The waiting commands that this entry completed, in order of completion. */
   readonly settled: readonly SettledCommand[];
-  /** Sessions that have ended (in `c`), or whose lanes were removed (in shards). */
+  /** Sessions that this entry ended (in group `c`), or whose state it removed (in a shard). */
   readonly ended: readonly number[];
-  /** Messages for caches. */
   readonly notices: readonly CacheNotice[];
 }
 
@@ -72,40 +69,37 @@ const SKIPPED = rejection(
   { skipped: true },
 );
 
-/** The state machine of one group. All its state is in tables. */
 export class GroupMachine {
   readonly group: string;
-  /** Entries since this process began that had no effect, because their kind is unknown or their bytes are malformed. */
+  /** Number of unknown or malformed entries that were ignored since this process started. */
   ignoredEntries = 0;
-  /** Fault injection: called after the handler of each operation has run, and may throw. */
+  /** Fault injection hook. It is called after each operation's handler has run, and can throw. */
   afterOperation: ((operation: number) => void) | undefined;
-  /** The fencing tokens that this group has seen. */
   readonly fences: FencingTokens;
   readonly #fencedWaits: FencedWaits;
   readonly #tables: Tables;
   readonly #services: readonly (Service & ClaimSource)[];
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
-  /** The table of sessions, in the group that keeps it. */
+  /** Defined only in group `c`, which stores the sessions. */
   readonly #sessionTable: SessionService | undefined;
   readonly #lanes: Lanes;
   readonly #sweepTable: Table<string, number>;
-  /** The dates of the group. */
   readonly timeline: WallClockTimeline;
   readonly rules: Rules;
   readonly #effects: Effects;
   readonly #laneOperations: OperationProvider<typeof LANE_SERVICE> = {
     declaration: LANE_SERVICE,
-    // A command that is being given up is never refused for its argument.
+    // A cancellation must never be rejected because of its argument.
     readers: { 'lane.void': () => [] },
     handlers: {
       'lane.void': () => VOIDED,
       'lane.confirm': ([sequences], { session }, at) => this.#confirm(session, sequences, at),
     },
   };
-  /** Cluster time of the last entry, ms. */
+  /** Cluster time of the last applied entry, in ms. */
   time = 0;
-  /** What the present entry brings about. */
+  /** This field and the next two collect the effects of the entry that is being applied. */
   #settled: SettledCommand[] = [];
   #ended: number[] = [];
   #notices: CacheNotice[] = [];
@@ -139,20 +133,16 @@ export class GroupMachine {
     };
   }
 
-  /** The service of that class, for code that reads its state. */
   service<S extends Service>(serviceClass: abstract new (...args: never) => S): S | undefined {
     return this.#services.find((service) => service instanceof serviceClass) as S | undefined;
   }
 
-  /** Loads a row of a state store into its table, before anything is applied. See `Tables.feed`. @throws BadRow */
+  /** Loads a stored row before any entry is applied. See `Tables.loadRow`. @throws BadRow */
   loadRow(key: Buffer, value: Buffer): Buffer | undefined {
     return this.#tables.loadRow(key, value);
   }
 
-  /**
-   * All rows of a cut have been fed to the tables. The machine goes on from there. Called once, before the first entry.
-   * `time`: cluster time of the last entry before the cut, ms. @throws BadRow when rows that belong to each other are not all there
-   */
+  /** Call once after loading a checkpoint, with its last entry's cluster time. @throws BadRow if a row is missing */
   onRestored(time: number): void {
     this.time = time;
     this.timeline.onRestored();
@@ -164,8 +154,8 @@ export class GroupMachine {
   }
 
   /**
-   * Applies one entry. Malformed entries have no effect. Indexes must rise from call to call, and times must not fall.
-   * An exception is a bug, and leaves the state unusable.
+   * Applies one entry; a malformed entry has no effect. Indexes must increase from call to call, and times must not
+   * decrease. An exception indicates a bug, and leaves the state unusable.
    */
   applyEntry(bytes: Buffer, position: LogPosition): ApplyResult {
     this.#settled = [];
@@ -175,10 +165,10 @@ export class GroupMachine {
     this.time = position.time;
     const entry = decodeEntry(bytes);
     const rules = this.rules.advance(position);
-    // Things that are due at a new date happen in the entry that tells the date.
+    // Apply a timestamp first, so that work which is due at the new wall-clock time runs in this same entry.
     if (entry?.kind === 'date')
       this.timeline.applyTimestamp(entry.wall, entry.isClockReset, lastEntryTime, position, entry.spread, rules);
-    // Field by field, because every command comes here: to spread two objects would take longer than all the rest.
+    // Built field by field because this is the hot path: spreading two objects would cost more than all the rest.
     const { timeline } = this;
     const { index, term, time, version = Number.POSITIVE_INFINITY } = position;
     const { hasTimestamp, lastJump } = timeline;
@@ -193,7 +183,7 @@ export class GroupMachine {
       lastJump,
       rules,
     };
-    // Before time passes, because a message or a lock that is due now must not go to a forbidden wait.
+    // End forbidden waits before time advances, so that they cannot receive a message or a lock that is now due.
     if (entry?.kind === 'revoke' && rules >= RULES_V4)
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
@@ -215,7 +205,7 @@ export class GroupMachine {
 
   /**
    * Applies an entry that an operator has skipped because it throws. No service runs. A command consumes its sequence
-   * number and gets INTERNAL as its cached response, so that the session's later commands can run.
+   * number and gets `INTERNAL` as its cached response, so that the session's later commands can run.
    */
   skipEntry(bytes: Buffer, position: LogPosition): ApplyResult {
     this.time = position.time;
@@ -233,13 +223,13 @@ export class GroupMachine {
     const lane = existing ?? this.#lanes.create(session);
     const cached = this.#lanes.admit(lane, sequence, confirmed, true);
     if (cached === undefined) this.#lanes.cacheResponse(lane, SKIPPED);
-    // The cached response of a retried delivery is not in the lane, so the client must retry once more to get it.
+    // The queue service, not the lane, caches a delivery's response, so the client must retry once more to get it.
     const outcome =
       cached === undefined ? SKIPPED : rejection('RETRY', 'an operator skipped this attempt of the command: retry it');
     return { ...empty, session, lane: sequence, outcome };
   }
 
-  /** What caches will be told because of a command that is not applied yet. */
+  /** Returns the cache recalls that a proposed command will cause when it is applied. */
   predictNotices(command: ProposedCommand): readonly CacheNotice[] {
     for (const service of this.#services) {
       const notices = service.predictNotices?.(command);
@@ -249,8 +239,8 @@ export class GroupMachine {
   }
 
   /**
-   * Answers a read from applied state. `time`: the present cluster time, ms, if it is known better than from the last entry. `wall`: the date by the clocks of
-   * a majority, or 0. `spread`: how much later than `wall` the true time can be, ms.
+   * Serves a read from applied state. `time` is the current cluster time in ms. `wall` is the Unix time on the clocks
+   * of a majority (0: unknown), and `spread` how much later the true time can be, both in ms.
    */
   read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
     const { hasTimestamp } = this.timeline;
@@ -261,29 +251,29 @@ export class GroupMachine {
     return outcome;
   }
 
-  /** The outcome of a command that was applied, so that a repeat can be answered without a new entry; undefined when the command was not applied. */
+  /** Returns an applied command's response, so that a retry needs no log entry. Undefined if it was not applied. */
   cachedResponse(session: number, lane: number): Outcome | undefined {
     if (lane === 0) return undefined;
     return this.#reservations?.reservedResult(session, lane) ?? this.#lanes.cachedResponse(session, lane);
   }
 
-  /** True when a command of the session needs no `firstCommand` entry in this group. */
+  /** If false, the session's next command in this Raft group must be logged as a `firstCommand` entry. */
   hasLane(session: number): boolean {
     return this.#sessionTable?.isOpen(session) ?? this.#lanes.find(session) !== undefined;
   }
 
-  /** Number of commands of the session that are pending here, or whose outcome it has not confirmed. */
+  /** Counts the session's commands that are waiting, or that waited and whose outcome is not yet confirmed. */
   pendingCount(session: number): number {
     return this.#lanes.find(session)?.pendingCount ?? 0;
   }
 
-  /** Sessions that have a lane in this group, or whose end a service waits for. In a shard, these have to be swept when they end. */
+  /** Yields the sessions that have a lane or that a service watches. A shard must sweep them after they end. */
   *sessions(): IterableIterator<number> {
     yield* this.#lanes.sessions();
     for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) yield session;
   }
 
-  /** The revocations that would end a wait or a hold here. */
+  /** Returns the revocations that would end a waiting command or a hold in this Raft group. */
   filterEffective(revocations: readonly Revocation[]): Revocation[] {
     const check = new RevocationCheck(revocations);
     const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
@@ -291,12 +281,12 @@ export class GroupMachine {
     return revocations.filter(({ sessions }) => sessions.some((session) => affected.has(session)));
   }
 
-  /** The index of `c` up to which ended sessions were swept from this shard. */
+  /** The log index of group `c` up to which ended sessions have been removed from this shard. */
   get sweptIndex(): number {
     return this.#sweepTable.get('horizon') ?? 0;
   }
 
-  /** The number of requests that wait for lines, by the session of each cache that has to give them back. */
+  /** Maps each cache's session to the number of requests that wait for that cache to relinquish a cache line. */
   blockedRequests(): Map<number, number> {
     const requests = new Map<number, number>();
     for (const service of this.#services)
@@ -305,7 +295,7 @@ export class GroupMachine {
     return requests;
   }
 
-  /** Everything that a cache has to give back here, or to answer for as a backup. */
+  /** Returns a cache's outstanding recalls, and the orphaned cache lines that it must recover as backup replica. */
   noticesOf(session: number): CacheNotices {
     for (const service of this.#services) {
       const notices = service.noticesOf?.(session);
@@ -315,8 +305,8 @@ export class GroupMachine {
   }
 
   /**
-   * The earliest cluster time, ms, at which an entry is wanted so that something due can happen, or Infinity. `time` and `wall`: as in `read`. What is due at a
-   * date counts as due once the clocks say so, if the entry tells them.
+   * Returns the earliest cluster time in ms at which due work needs a log entry, or Infinity. The parameters are those
+   * of `read`. A wall-clock deadline is due once the clocks show it, provided that the entry logs their reading.
    */
   deadline(time = this.time, wall = 0, spread = 0): number {
     let earliest = Number.POSITIVE_INFINITY;
@@ -332,24 +322,22 @@ export class GroupMachine {
     return Math.min(earliest, time + date - this.timeline.previewDate(time, this.time, wall, spread));
   }
 
-  /** Schedules whose next time the leader has to compute. */
+  /** Yields the cron schedules whose next run the leader must compute. */
   *unplannedSchedules(): IterableIterator<UnplannedSchedule> {
     for (const service of this.#services) yield* service.unplannedSchedules?.() ?? [];
   }
 
-  /** Something is going to be due by its date. */
   get hasWallClockDeadline(): boolean {
     return this.#services.some((service) => dateDeadlineOf(service) < Number.POSITIVE_INFINITY);
   }
 
-  /** The cluster time, ms, at which an entry is wanted even if nothing is due, or Infinity. */
+  /** Returns the cluster time in ms at which the group needs a log entry even if nothing is due, or Infinity. */
   idleDeadline(): number {
     let idle_ms_max = Number.POSITIVE_INFINITY;
     for (const service of this.#services) idle_ms_max = Math.min(idle_ms_max, service.idle_ms_max ?? idle_ms_max);
     return this.time + idle_ms_max;
   }
 
-  /** Everything in the group that has a limit, with its present size. */
   resourceUsage(): ResourceUsage {
     const { fences } = this;
     return Object.assign(
@@ -360,37 +348,35 @@ export class GroupMachine {
     );
   }
 
-  /** Begins a cut: the rows that have changed since the last one, to be written while entries go on being applied. See `Tables.cut`. */
+  /** Captures the rows that changed since the last checkpoint. Entries can be applied while the rows are written. */
   beginCheckpoint(): CheckpointView {
     return this.#tables.beginCheckpoint();
   }
 
-  /** See `Tables.countRows`. */
   enableRowCounts(): void {
     this.#tables.enableRowCounts();
   }
 
-  /** The oldest version of rows (part.ts) in which the present state can be stored. */
+  /** The oldest row format version that can represent the current state. */
   get rowsVersion(): number {
     return this.#tables.version;
   }
 
-  /** Bytes that have changed since the last cut, roughly. */
   get dirtyBytes(): number {
     return this.#tables.dirtyBytes;
   }
 
-  /** A hash of the whole state. It is the same on all replicas that have applied the same entries. Takes time in proportion to the state. */
+  /** Hashes the whole state, in linear time. Replicas that have applied the same entries return the same hash. */
   fingerprint(): string {
     return this.#tables.fingerprint();
   }
 
-  /** An empty digest, to be fed with the stored rows of a checkpoint of this group. */
+  /** The caller must add the stored rows of one of this group's checkpoints to the returned digest. */
   createDigest(): StateDigest {
     return new StateDigest(this.#tables);
   }
 
-  /** Applies an entry that no client has sent; false when the entry has no meaning here. */
+  /** Returns false if the entry does not apply to this Raft group. */
   #applyInternalEntry(entry: InternalEntry, at: Position): boolean {
     switch (entry.kind) {
       case 'tick':
@@ -432,12 +418,12 @@ export class GroupMachine {
     this.#reservations?.confirmUpTo(session, lane.responses.confirmed, at);
     if (cached !== undefined) return this.#respondToRetry(session, sequence, operation === VOID, cached, at);
     const outcome = this.#runFenced(envelope, at);
-    // When a session closes itself, its lane is gone.
+    // A session that has just closed itself no longer has a lane to cache the response in.
     if (!this.#ended.includes(session)) this.#lanes.cacheResponse(lane, outcome);
     return outcome;
   }
 
-  /** Answers a command that cannot run now, mostly because it has run already: a repeat, or a `lane.void` with its number. */
+  /** Responds to a command that cannot run now, usually a retry or a `lane.void` of a command that has already run. */
   #respondToRetry(session: number, sequence: number, isVoid: boolean, cached: Outcome, at: Position): Outcome {
     const reserved = this.#reservations?.reservedResult(session, sequence);
     if (reserved === undefined)
@@ -448,12 +434,13 @@ export class GroupMachine {
     return VOIDED;
   }
 
-  /** Why a session without a lane gets none; undefined when it gets one. */
+  /** Returns the rejection for a session that has no lane here, or undefined if a lane can be created for it. */
   #checkNewLane(session: number, openAtIndex: number | undefined): Outcome | undefined {
     if (this.#sessionTable !== undefined) {
       if (!this.#sessionTable.isOpen(session)) return EXPIRED;
     } else {
-      // A session without a lane may be new or dead. Only `c` knows, and `alive` tells how far the leader knew `c`: that has to be newer than the last sweep here.
+      // A session without a lane can be new or ended, and only group `c` knows which. The leader saw it open at
+      // `openAtIndex` of `c`, which must not be older than this shard's last removal of ended sessions.
       if (openAtIndex === undefined) return EXPIRED;
       if (openAtIndex < this.sweptIndex)
         return rejection('RETRY', 'the shard must check again that the session is still open: retry the command');
@@ -463,7 +450,7 @@ export class GroupMachine {
     return undefined;
   }
 
-  /** `session.open` is the only command without a session. Nothing records it, so sent again it opens another session. */
+  /** `session.open` is the only command without a session. It is not deduplicated: a retry opens another session. */
   #openSession(envelope: Envelope, at: Position): Outcome {
     if (this.#sessionTable === undefined || envelope.operation !== OPEN || envelope.lane !== 0) {
       return rejection('INVALID', 'a command must be sent in a session: open one first');
@@ -484,13 +471,13 @@ export class GroupMachine {
   #execute(envelope: Envelope, at: Position, isFenced: boolean): Outcome {
     const { since = 1, form = 'command' } = this.#operations.find(envelope.operation) ?? {};
     if (at.version !== undefined && since > at.version) return rejection('UNKNOWN_COMMAND');
-    // A value that is read before a token was seen could still change. So a fenced read takes its place in the log, like a write.
+    // Fenced reads go through the log like writes: a value read before the token is recorded could still change.
     const outcome = this.#operations.run(isFenced ? form : 'command', envelope, at, this.#effects, at.hasTimestamp);
     this.afterOperation?.(envelope.operation);
     return outcome;
   }
 
-  /** The session has received the outcomes of these commands. */
+  /** Records that the session has received the outcomes of these commands. */
   #confirm(session: number, sequences: readonly number[], at: Position): Outcome {
     const lane = this.#lanes.find(session);
     if (lane !== undefined) {
@@ -501,7 +488,7 @@ export class GroupMachine {
     return result(NULL_VALUE);
   }
 
-  /** The fence of a command, whose token counts as seen from now on; undefined when the command has none. Or the refusal of the command. */
+  /** Records a command's token and rejects waits with older tokens. Returns the fence, if any, or a rejection. */
   #applyFence({ fence: text }: Envelope, at: Position): Fence | Outcome | undefined {
     if (text === '') return undefined;
     const fence = parseFence(text);
@@ -514,7 +501,7 @@ export class GroupMachine {
     return fence;
   }
 
-  /** Gives up a wait. VOID is then its outcome and is kept until it is confirmed, because a `lane.void` may be repeated too. */
+  /** The outcome `VOID` is cached until the client confirms it, because the `lane.void` can be retried too. */
   #cancelWait(session: number, sequence: number, at: Position): Outcome {
     this.#removeWaiters([{ session, lane: sequence }], at);
     this.#fencedWaits.remove(session, sequence);
@@ -522,7 +509,6 @@ export class GroupMachine {
     return VOIDED;
   }
 
-  /** Removes commands from the lines in which they wait. */
   #removeWaiters(commands: readonly CommandId[], at: Position): void {
     for (const service of this.#services) service.cancelWaits?.(commands, at, this.#effects);
   }
@@ -547,7 +533,7 @@ export class GroupMachine {
   #sweep(horizon: number, sessions: readonly number[]): void {
     const watched = new Set(this.#watchedSessions());
     for (const session of sessions) {
-      // A session that ended by `horizon` was opened before it.
+      // A session's ID is the index that opened it, so a session that had ended by `horizon` has a lower ID.
       if (session >= horizon || (this.#lanes.find(session) === undefined && !watched.delete(session))) continue;
       watched.delete(session);
       this.#endSession(session);
@@ -571,17 +557,14 @@ export class GroupMachine {
   }
 }
 
-/** The cluster time at which a service has something to do. */
 function clusterDeadlineOf(service: Service): number {
   return service.deadline?.() ?? Number.POSITIVE_INFINITY;
 }
 
-/** The date at which a service has something to do. */
 function dateDeadlineOf(service: Service): number {
   return service.dateDeadline?.() ?? Number.POSITIVE_INFINITY;
 }
 
-/** The wall time at which a service has something to do. */
 function wallDeadlineOf(service: Service): number {
   return service.wallDeadline?.() ?? Number.POSITIVE_INFINITY;
 }

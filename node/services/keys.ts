@@ -1,52 +1,43 @@
-/** Keys of rows: numbers, strings, and tuples of these. Values and their bytes sort in the same order. */
+/** Order-preserving encodings of table keys: numbers, strings, and tuples of numbers and strings. */
 
-/** Returns a negative number when `a` comes first, 0 when both are the same key, a positive number when `b` comes first. */
+/** Returns a negative number if `a` sorts first, 0 if the keys are equal, and a positive number otherwise. */
 export type Compare<K> = (a: K, b: K) => number;
 
-/** The type and the format of a table's keys. */
 export interface KeyCodec<K> {
   readonly compare: Compare<K>;
-  /**
-   * The bytes of a key, in memory of their own. They sort like the keys, and no key's bytes begin with those of another. @throws RangeError for a number that
-   * is no u53
-   */
+  /** Order-preserving and prefix-free; returns a new buffer. @throws RangeError for a number outside 0 to 2^53 - 1 */
   encode(key: K): Buffer;
-  /** The key with these bytes. @throws RangeError when no key has them */
+  /** @throws RangeError if the bytes are not a valid key */
   decode(bytes: Buffer): K;
 }
 
-/** The type of an element: an integer of 0 to 2^53 - 1, or a string. */
+/** The type of one element of a tuple key: an integer from 0 to 2^53 - 1, or a string. */
 export type KeyElementType = 'number' | 'string';
 
-/** The type of keys with these elements. */
 export type TupleKey<E extends readonly KeyElementType[]> = {
   readonly [I in keyof E]: E[I] extends 'number' ? number : string;
 };
 
-/** Numbers, ascending. */
 export const compareNumbers: Compare<number> = (a, b) => a - b;
 
-/** Strings by UTF-16 code units: the same on every machine, whatever its locale. */
+/** Compares UTF-16 code units, so that the order is independent of the machine's locale. */
 export const compareStrings: Compare<string> = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
 
-/** Pairs of numbers, by the first and then by the second. */
 export const comparePairs: Compare<readonly [number, number]> = (a, b) => a[0] - b[0] || a[1] - b[1];
 
-/** Keys that are one number. */
 export const numberKey: KeyCodec<number> = {
   compare: compareNumbers,
   encode: (key) => encodeKey([key], NUMBER_ELEMENTS),
   decode: (bytes) => decodeKey(bytes, NUMBER_ELEMENTS)[0] as number,
 };
 
-/** Keys that are one string. */
 export const stringKey: KeyCodec<string> = {
   compare: compareStrings,
   encode: (key) => encodeKey([key], STRING_ELEMENTS),
   decode: (bytes) => decodeKey(bytes, STRING_ELEMENTS)[0] as string,
 };
 
-/** Keys of several elements, sorted by the first, then by the second, and so on. */
+/** Creates a codec for tuple keys, which sort by their first element, then by the second, and so on. */
 export function tupleKey<const E extends readonly KeyElementType[]>(...elements: E): KeyCodec<TupleKey<E>> {
   return {
     compare: compareTuples,
@@ -55,21 +46,19 @@ export function tupleKey<const E extends readonly KeyElementType[]>(...elements:
   };
 }
 
-/** Keys that are two numbers. */
 export const pairKey: KeyCodec<readonly [number, number]> = { ...tupleKey('number', 'number'), compare: comparePairs };
 
 const NUMBER_ELEMENTS: readonly KeyElementType[] = ['number'];
 const STRING_ELEMENTS: readonly KeyElementType[] = ['string'];
 
-/** Bytes of a number, the most significant first. */
+/** Size of an encoded number, which is big-endian. */
 const NUMBER_BYTES = 7;
 const UINT32_RANGE = 2 ** 32;
-/** Most bytes of a UTF-16 code unit. */
 const CODE_UNIT_BYTES_MAX = 3;
 
 /**
- * A string is stored as its UTF-16 code units, each in the form that UTF-8 has for a code point of that number. Unlike UTF-8 this keeps the order of code
- * units, and can hold half a surrogate pair. A zero ends the string; the units 0 and 1 are stored as a one followed by the unit + 1.
+ * Ends an encoded string; the code units 0 and 1 are escaped as 1, unit + 1. Other UTF-16 code units are encoded like
+ * UTF-8 code points. Unlike real UTF-8, this preserves their order and allows unpaired surrogates.
  */
 const STRING_END = 0;
 const ESCAPE = 1;
@@ -136,7 +125,7 @@ function decodeKey(bytes: Buffer, elements: readonly KeyElementType[]): (number 
   return key;
 }
 
-/** Reads one element after the other. Accepts only what `encodeAll` writes, so that no two byte strings are the same key. */
+/** Decodes key elements in order. Accepts only what `encodeKey` writes, so that each key has one encoding. */
 class KeyReader {
   readonly #bytes: Buffer;
   #offset = 0;
@@ -188,7 +177,7 @@ class KeyReader {
   }
 }
 
-/** Most units in one call of `fromCharCode`. */
+/** Maximum number of arguments in one call of `String.fromCharCode`. */
 const CODE_UNITS_PER_CALL = 4096;
 
 function fromCodeUnits(units: readonly number[]): string {

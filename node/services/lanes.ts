@@ -1,12 +1,13 @@
 /**
- * Exactly once: the lanes of one group. Each session numbers its commands 1, 2, 3, ...; command n runs only after n - 1, and its reply is kept until the
- * session confirms it. So a repeat is answered from the record, wherever and whenever it arrives.
+ * Exactly-once execution. A lane holds the sequence numbers and cached responses of one session in one Raft group.
+ * Command n runs only after n - 1, and its response is cached until the session confirms it, so a retry gets the same
+ * response wherever and whenever it arrives.
  *
- * When a session is over a limit, its command is refused with WINDOW_FULL; when a number before it is missing, with LANE_GAP. Neither refusal uses up the
- * number. Otherwise a pipeline that outran its confirmations would lose one command in its middle and still run the next ones, and the client could not slow
- * down without breaking its order. As it is, n stays open, all later commands meet a gap, and the client sends n and the rest again with a newer watermark. A
- * number that was sent once must never be used for another command before it is closed: a late copy of the first command could run in its place. A client that
- * gives up such a command closes its number by `lane.void`.
+ * A command fails with `WINDOW_FULL` if its session is over a limit, and with `LANE_GAP` if an earlier number is
+ * missing. Neither error consumes the number. Otherwise a pipeline that outran its confirmations would lose one command
+ * and still run the next ones. Instead, all later commands hit the gap, and the client resends from n with a newer
+ * confirmation watermark. A client must never reuse a sent number for another command, because a delayed copy of the
+ * first could run in its place. To abandon a command, it consumes the number with `lane.void`.
  */
 import { decode, encode } from '../../protocol/codec.js';
 import { type ErrorDetails, isErrorCode } from '../../protocol/errors.js';
@@ -22,41 +23,40 @@ import type { RowCodec } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
-/** Limits for the replies. They may be exceeded by one reply, because they are checked before a command runs. Tests may set lower limits. */
+/** Limits on cached responses. They are checked before a command runs, so one response can exceed them. */
 export type LaneLimits = LimitValues<typeof LANE_SERVICE.limits>;
 
 export const LANE_LIMITS: LaneLimits = toLimitValues(LANE_SERVICE.limits);
 
-/** The lane of a session. Only `Lanes` changes it. */
+/** The sequence numbers and cached responses of one session in one Raft group. Only `Lanes` changes them. */
 export interface Lane {
   readonly session: number;
   readonly responses: ResponseCache;
-  /** Number of the session's rows in `outcomes`: commands that were answered PENDING and whose outcome is not confirmed. Derived. */
+  /** Number of the session's commands that returned `PENDING` and whose outcome is unconfirmed. Not stored. */
   pendingCount: number;
-  /** Bytes of the outcomes in these rows. Derived. */
+  /** Total size of the unconfirmed outcomes of the session's commands that had to wait. Not stored. */
   outcomeBytes: number;
-  /** Number of refusals in `replies`. Derived. */
   rejectionCount: number;
-  /** Encoded size of the messages of these refusals. Derived. */
+  /** Encoded size of the error messages in `responses`. Not stored. */
   messageBytes: number;
-  /** The generation of the table in which the row of the lane was last touched; 0 when it was not. */
+  /** The table generation in which this lane's row was last marked as changed, or 0. */
   touchedGeneration: number;
 }
 
-/** Kinds of records. */
+/** The kinds of cached response: a result, a rejection, or a placeholder for a command that had to wait. */
 const RESULT = 0;
 const REJECTED = 1;
 const WAITED = 2;
 
 const NO_BYTES = Buffer.alloc(0);
-/** Bytes that a refusal counts for. */
+/** The size at which a rejection counts towards the limits on cached responses. */
 const REJECTION_BYTES = 128;
 
-/** MessagePack: a short string has its length in the type byte. `str 8` is followed by `str 16` and `str 32`. */
+/** MessagePack: a fixstr has its length in the type byte. The type bytes of `str 8`, 16 and 32 are consecutive. */
 const FIXSTR_LENGTH_MASK = 0x1f;
 const STR_8 = 0xd9;
 
-/** Release 0.2.0 stored messages that are longer than a response may be. */
+/** The message length is unlimited because release 0.2.0 stored messages that are longer than a response allows. */
 const STORED_REJECTION = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
 
 const LANE_ROW: RowCodec<number, Lane> = {
@@ -71,24 +71,21 @@ const OUTCOME_ROW: RowCodec<unknown, Outcome> = {
 };
 
 export const RESPONSE_FORGOTTEN = rejection('LANE_FORGOTTEN');
-/** Recorded for every delivery. Under RULES_V3 its size counts towards the limits, so the text is that of release 0.2.0. */
+/** Cached for every delivery. Under `RULES_V3` its size counts towards limits, so the text must stay as in 0.2.0. */
 export const VOIDED = rejection('VOID', 'The command was closed before it ran.');
 const VOIDED_RECORD = encode([VOIDED.code, VOIDED.message, VOIDED.details]);
 const WINDOW_FULL = rejection('WINDOW_FULL');
 
-/** The lanes of one group. */
 export class Lanes {
   readonly #lanes: Table<number, Lane>;
-  /** (session, number) -> the outcome of a command that was answered PENDING; `pending` until it has one. */
+  /** (session, sequence number) -> the outcome of a command that had to wait; `PENDING` while it still waits. */
   readonly #outcomes: Table<readonly [number, number], Outcome>;
   readonly #limits: LaneLimits;
-  /** Bytes that all lanes hold: the sum of `held`. */
   #totalBytes = 0;
-  /** The sum of `wordingBytes` over all lanes. */
   #excessBytes = 0;
   readonly #rules: () => number;
 
-  /** `rules` returns the version of the active apply behaviour. */
+  /** `rules` returns the Raft group's active `Rules.version`. */
   constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS, rules = () => RULES_V3) {
     this.#rules = rules;
     this.#lanes = tables.open('lanes', numberKey, LANE_ROW);
@@ -96,7 +93,6 @@ export class Lanes {
     this.#limits = limits;
   }
 
-  /** Rebuilds the counts after lanes and outcomes were read back. */
   onRestored(): void {
     for (const [[session], outcome] of this.#outcomes.scan()) {
       const lane = this.#lanes.get(session);
@@ -110,17 +106,16 @@ export class Lanes {
     }
   }
 
-  /** The lane of a session that has run a command here. */
+  /** Returns undefined if the session has not run a command in this Raft group. */
   find(session: number): Lane | undefined {
     return this.#lanes.get(session);
   }
 
-  /** An empty lane. It gets a row with its first record. */
+  /** Creates an empty lane, which is stored when its first response is cached. */
   create(session: number): Lane {
     return createLane(session, new ResponseCache());
   }
 
-  /** True when no other session can get a lane. */
   get isFull(): boolean {
     return this.#lanes.size >= this.#limits.lanes_max;
   }
@@ -133,14 +128,14 @@ export class Lanes {
     };
   }
 
-  /** Sessions with a lane, ascending. */
+  /** Yields the IDs of the sessions that have a lane, in ascending order. */
   *sessions(): IterableIterator<number> {
     for (const [session] of this.#lanes.scan()) yield session;
   }
 
   /**
-   * Returns undefined when the command with that number may run now; otherwise the answer: the outcome that it has, or a refusal that changes nothing. First
-   * forgets the replies up to the watermark `confirmed`. `frees`: the command makes room, so limits of bytes do not stop it.
+   * Drops the cached responses up to `confirmed`. Then returns undefined if the command can run now, and otherwise its
+   * cached response or a rejection that changes nothing. A command that `freesSpace` is exempt from the byte limits.
    */
   admit(lane: Lane, sequence: number, confirmed: number, freesSpace: boolean): Outcome | undefined {
     const { responses } = lane;
@@ -151,13 +146,13 @@ export class Lanes {
     return freesSpace || this.#isWithinLimits(lane) ? undefined : WINDOW_FULL;
   }
 
-  /** Records the outcome of the admitted command, under the next number. */
+  /** Caches the outcome of the command that `admit` just accepted, under the lane's next sequence number. */
   cacheResponse(lane: Lane, outcome: Outcome): void {
     this.#touch(lane);
     const before = laneBytes(lane);
     switch (outcome.form) {
       case 'result':
-        // A lent result is kept by its service. If the service takes it back, the command is as if it had been given up.
+        // The service keeps a reserved result. If it cancels the reservation, a retry must see a cancelled command.
         if (outcome.isReserved) lane.responses.append(REJECTED, VOIDED_RECORD);
         else lane.responses.append(RESULT, outcome.bytes);
         break;
@@ -174,13 +169,15 @@ export class Lanes {
     this.#countErrorMessage(lane, lane.responses.last, 1);
   }
 
-  /** The outcome of a command that has run, to answer a repeat; undefined when it has not run. */
   cachedResponse(session: number, sequence: number): Outcome | undefined {
     const lane = this.#lanes.get(session);
     return lane === undefined || sequence > lane.responses.last ? undefined : this.#readResponse(lane, sequence);
   }
 
-  /** Sets the outcome of a pending command; false when it is not pending. A lent result is kept by its service, and the command stays pending here. */
+  /**
+   * Sets the outcome of a waiting command, or returns false if the command is not waiting. A reserved result is kept by
+   * its service, so its command stays pending in the lane.
+   */
   settle(session: number, sequence: number, outcome: Outcome): boolean {
     const lane = this.#lanes.get(session);
     if (lane === undefined || this.#outcomes.get([session, sequence])?.form !== 'pending') return false;
@@ -190,7 +187,7 @@ export class Lanes {
     return true;
   }
 
-  /** Forgets the outcomes of commands that were pending. */
+  /** Deletes the outcomes of commands that had to wait, once the client has confirmed that it received them. */
   confirm(lane: Lane, sequences: readonly number[]): void {
     for (const sequence of sequences) {
       const outcome = this.#outcomes.get([lane.session, sequence]);
@@ -201,23 +198,22 @@ export class Lanes {
     }
   }
 
-  /** Forgets a pending command whose lent result is confirmed. */
+  /** Deletes a pending command once the client has confirmed its reserved result. */
   confirmReserved(lane: Lane, sequence: number): void {
     if (this.#outcomes.delete([lane.session, sequence])) lane.pendingCount--;
   }
 
-  /** True while the session may have another pending command. */
   canWait(session: number): boolean {
     return (this.#lanes.get(session)?.pendingCount ?? 0) < LIMITS.window_max;
   }
 
-  /** True while another outcome can be kept for the session. */
+  /** True if the byte limits allow another cached outcome for the session. */
   hasCapacity(session: number): boolean {
     const lane = this.#lanes.get(session);
     return lane === undefined || this.#isWithinLimits(lane);
   }
 
-  /** Removes the lane of a session with all its records; false when there was none. */
+  /** Removes a session's lane and all its cached responses. Returns false if the session had no lane. */
   drop(session: number): boolean {
     const lane = this.#lanes.get(session);
     if (lane === undefined) return false;
@@ -239,7 +235,7 @@ export class Lanes {
       case REJECTED:
         return unpackRejection(decode(responses.bytesOf(sequence)));
       default:
-        return RESPONSE_FORGOTTEN; // The command was pending, and its outcome is confirmed.
+        return RESPONSE_FORGOTTEN; // The command had to wait, and the client has since confirmed its outcome.
     }
   }
 
@@ -250,15 +246,12 @@ export class Lanes {
     );
   }
 
-  /**
-   * The size that the limits apply to. Releases may word an error differently, so from RULES_V4 on every message counts
-   * as REFUSAL_BYTES. Release 0.2.0 counts its actual size.
-   */
+  /** From `RULES_V4` on, each error message counts as `REJECTION_BYTES`, because releases word errors differently. */
   #chargedBytes(stored: number, excess: number): number {
     return this.#rules() >= RULES_V4 ? stored - excess : stored;
   }
 
-  /** If the record is a refusal, adds its message to the counts or subtracts it. */
+  /** If the cached response is a rejection, adds its message size to the totals (`sign` 1) or subtracts it (-1). */
   #countErrorMessage(lane: Lane, sequence: number, sign: 1 | -1): void {
     if (lane.responses.kindOf(sequence) !== REJECTED) return;
     const bytes = encodedMessageBytes(lane.responses, sequence);
@@ -283,7 +276,7 @@ export class Lanes {
     this.#totalBytes += bytes;
   }
 
-  /** Called before the replies of a lane change in place, for every command. A new lane gets its row. Once in a generation is enough. */
+  /** Must precede each in-place change of a lane. Stores a new lane; writes the row only once per table generation. */
   #touch(lane: Lane): void {
     const { generation } = this.#lanes;
     if (lane.touchedGeneration === generation) return;
@@ -304,22 +297,21 @@ function createLane(session: number, responses: ResponseCache): Lane {
   };
 }
 
-/** Bytes that a lane holds for its session. */
 function laneBytes(lane: Lane): number {
   return lane.responses.bytes + lane.outcomeBytes;
 }
 
-/** By how much the stored messages of a lane exceed REFUSAL_BYTES each. Negative if they are shorter. */
+/** How far a lane's error messages exceed `REJECTION_BYTES` each, in total. Negative if they are shorter. */
 function excessMessageBytes(lane: Lane): number {
   return lane.messageBytes - lane.rejectionCount * REJECTION_BYTES;
 }
 
-/** Size of the message in a record `[code, message, details]`. Reads only the headers, because it runs for every delivery. */
+/** Measures `message` in a cached `[code, message, details]`. Reads only headers, as it runs for every delivery. */
 function encodedMessageBytes(responses: ResponseCache, sequence: number): number {
   return encodedStringBytes(responses, sequence, 1 + encodedStringBytes(responses, sequence, 1));
 }
 
-/** Size of the MessagePack string at offset `at` of a record, including its header. */
+/** Returns the size, including the header, of the MessagePack string at `offset` in a cached response. */
 function encodedStringBytes(responses: ResponseCache, sequence: number, offset: number): number {
   const type = responses.byteAt(sequence, offset);
   if (type < STR_8) return 1 + (type & FIXSTR_LENGTH_MASK);
@@ -340,7 +332,7 @@ function outcomeBytes(outcome: Outcome): number {
   }
 }
 
-/** Bytes of the value in a refusal: `line.write` tells the present value when it was not the expected one. */
+/** A `line.write` whose condition fails returns the key's current value in the error details. */
 function valueBytes({ value }: ErrorDetails): number {
   return Buffer.isBuffer(value) ? value.length : 0;
 }
@@ -350,7 +342,7 @@ function unpackRejection(packed: unknown): Outcome {
   return rejection(isErrorCode(code) ? code : 'INTERNAL', message, details as Record<string, unknown>);
 }
 
-/** Releases may word the same error differently, so replicas are compared without the message. */
+/** Releases can word the same error differently, so replicas are compared without the message. */
 function withoutMessage(outcome: Outcome): Outcome {
   return outcome.form === 'refusal' ? { ...outcome, message: '' } : outcome;
 }

@@ -1,4 +1,4 @@
-/** Stores when the last complete backup finished. */
+/** Stores the time at which the last complete backup finished. */
 import { encode } from '../../protocol/codec.js';
 import { BACKUP_SERVICE } from '../../protocol/services/backups.js';
 import { numberKey } from './keys.js';
@@ -25,7 +25,7 @@ export class LastBackup implements Service<typeof BACKUP_SERVICE> {
     this.#table = tables.open('backups.last', numberKey, { ...numberRow, since: 5 });
   }
 
-  /** Milliseconds since 1970; 0 if no backup was recorded. */
+  /** Unix time in ms, or 0 if no backup was recorded. */
   get time(): number {
     return this.#table.get(ROW_KEY) ?? 0;
   }

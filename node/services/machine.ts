@@ -1,4 +1,4 @@
-/** The interface of a replicated state machine, which all services share and the node drives. Pure and deterministic. */
+/** The interface between a Raft group's state machine and its services. Services are pure and deterministic. */
 import { CODES, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
 import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -7,237 +7,227 @@ import type { METRICS, MetricName } from '../../protocol/metrics.js';
 import type { Operation, ServiceDeclaration } from '../../protocol/services/service.js';
 import type { InternalEntry } from './entry.js';
 
-/** The place of an entry in the log. */
 export interface LogPosition {
   readonly index: number;
   readonly term: number;
-  /** Cluster time of the run that has the entry, ms. Never goes back within a group. */
+  /** Cluster time of the entry's batch, in ms. It never decreases within a Raft group. */
   readonly time: number;
-  /** Version of the run's entries. Operations that are newer were unknown to its leader, and are refused. The newest version when left out. */
+  /** Format version of the entry's batch (default: the newest). Newer operations, unknown to its leader, fail. */
   readonly version?: number;
 }
 
-/** A moment, as counted time and as a date (dates.ts). */
+/** A point in time, on each of a Raft group's clocks. */
 export interface Instant {
-  /** Cluster time, ms. It is counted while the cluster runs, and used for leases, such as sessions, locks, visibility and waits. */
+  /** Cluster time in ms, which excludes downtime. Used for sessions, locks, visibility timeouts and waits. */
   readonly time: number;
   /**
-   * The date for what people date, such as expiry, delays, schedules and ages, ms. It goes on while the cluster is stopped and never goes back. Up to the first
-   * dated entry it is the counted time.
+   * The group's replicated wall-clock time in ms, for expiry, delays, schedules and ages. It includes downtime and
+   * never decreases. Until the first timestamp entry it equals cluster time.
    */
   readonly date: number;
   /**
-   * The time by the wall clocks of a majority, ms since 1970; 0 or undefined if it has never been known. Unlike `date`,
-   * it jumps when the clocks are set. Only cron schedules use it.
+   * Unix time in ms on the clocks of a majority; 0 or undefined if it has never been known. Unlike `date`, it jumps
+   * when the clocks are reset. Cron schedules use it.
    */
   readonly wall?: number;
-  /** The log of the group has had an entry with a date. All members know the rules of this release then. Until then the rules of the release before hold. */
+  /** True once the log has a timestamp entry, so all members run 0.2.0 or later. Until then, 0.1.0's rules apply. */
   readonly hasTimestamp: boolean;
   /**
-   * The version of entries whose apply behaviour is active in the group (rules.ts). A change to the result of an
-   * existing entry must be conditional on it, so that a replayed log keeps its meaning.
+   * The entry format version whose behaviour is active in the Raft group (see `Rules`). Any change to the result of an
+   * existing kind of entry must depend on this version, so that a replayed log keeps its meaning.
    */
   readonly rules: number;
 }
 
-/** The place of an entry in the log, and its time. */
+/** The log position and time of the entry that is being applied. */
 export interface Position extends LogPosition, Instant {
-  /** Index of the last entry that put dates ahead of counted time, or 0. A cache that was told a time to live before it counts too slowly. */
+  /** Index of the last entry that made wall-clock time jump forward, or 0. TTLs sent to caches earlier run late. */
   readonly lastJump: number;
 }
 
 /**
- * The outcome of a command or a read. `bytes` is a MessagePack value. A refusal has changed nothing, except that the token of the command's fence counts as
- * seen when a service refuses. LANE_GAP, WINDOW_FULL, RETRY and SESSION_EXPIRED leave the number of the command open, so that clients can send it again or give
- * it up: only lanes answer with these codes. A refusal by a service uses up the number.
+ * The outcome of a command or a read. `bytes` is a MessagePack value. A service's rejection consumes the command's
+ * sequence number and records its fencing token, but changes nothing else. Only lanes return `LANE_GAP`, `WINDOW_FULL`,
+ * `RETRY` and `SESSION_EXPIRED`, which do not consume the number, so the client can resend or cancel the command.
  */
 export type Outcome =
   | {
       readonly form: 'result';
       readonly bytes: Buffer;
-      /** The service keeps the result until the session has confirmed it (`Lender`). */
+      /** If set, the service keeps this result until the session confirms that it arrived. See `Reservations`. */
       readonly isReserved?: true;
     }
   | { readonly form: 'refusal'; readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails }
-  /** The command waits in a line. `Effects.settle` tells its outcome later. */
+  /** The command is in a wait queue. `Effects.settle` sets its outcome later. */
   | { readonly form: 'pending' };
 
-/** An outcome that is a refusal. */
 export type Rejection = Extract<Outcome, { form: 'refusal' }>;
 
-/** The parts of a command's envelope that services need. */
 export interface Command {
   readonly session: number;
-  /** Number of the command in its (session, group) lane. */
+  /** The command's sequence number within its session and Raft group. */
   readonly lane: number;
   readonly operation: number;
   readonly name: string;
-  /** The user who sent the command; '' or undefined where no login is needed. */
+  /** The user who sent the command; '' or undefined if no login was required. */
   readonly principal?: string;
-  /** A slice of bytes from the network or the log: copy it to keep it. */
+  /** Shares memory with a network or log buffer, so a service must copy it to keep it. */
   readonly body: Buffer;
 }
 
-/** Identifies a command within its group. */
+/** Identifies a command within its Raft group. `lane` is the command's sequence number. */
 export interface CommandId {
   readonly session: number;
   readonly lane: number;
 }
 
-/** What services can cause while an entry is applied, besides the outcome of its command, and what they can ask about sessions. */
+/** The side effects and session queries that are available to a service while an entry is applied. */
 export interface Effects {
-  /** Gives an earlier, pending command its outcome. Never called for the current command, and never with a pending outcome. */
+  /** Completes an earlier, waiting command. Must not be called for the current command or with a pending outcome. */
   settle(session: number, lane: number, outcome: Outcome): void;
-  /** Ends a session. All services learn it by `sessionsEnded` after the current command. */
+  /** Ends a session. After the current command, `onSessionsEnded` is called on every service. */
   endSession(session: number): void;
-  /** Tells a cache about a line, if its session is connected. Else it learns the same when it asks. */
+  /** Pushes a notice to a cache if its session is connected. Otherwise the cache gets the notice when it polls. */
   notify(notice: CacheNotice): void;
-  /** True while the session may have another pending command. Otherwise a command that would have to wait is refused with WAIT_LIMIT. */
+  /** False if the session has too many waiting commands. A command that would wait must fail with `WAIT_LIMIT`. */
   canWait(session: number): boolean;
-  /** True while there is room for another unconfirmed outcome of the session. Otherwise a waiting command gets the outcome WAIT_LIMIT. */
+  /** False if no more outcomes can be cached for the session. Its waiting command must fail with `WAIT_LIMIT`. */
   hasCapacity(session: number): boolean;
 }
 
-/** A command that is not applied yet. */
 export type ProposedCommand = Pick<Command, 'operation' | 'session' | 'name' | 'body'>;
 
-/** What a cache is told: to give a line back, and what it may keep of it (`to`); or to answer as the backup of an owner whose session has ended. */
+/**
+ * A message from a shard to a cache. `recall` asks the cache to downgrade a cache line to the state `to`. `orphan` asks
+ * a backup replica for the unflushed writes of an owner whose session has ended.
+ */
 export type CacheNotice =
   | { readonly session: number; readonly recall: readonly [key: string, grant: number, to: number] }
   | { readonly session: number; readonly orphan: readonly [owner: number, key: string] };
 
-/** Everything that a cache has to give back or to answer for. */
+/** A cache's outstanding recalls, and the orphaned cache lines that it must recover as backup replica. */
 export interface CacheNotices {
   readonly recalls: readonly (readonly [key: string, grant: number, to: number])[];
   readonly orphans: readonly (readonly [owner: number, key: string])[];
 }
 
-/** The size and the limit of something that is kept. */
 export interface ResourceLevel {
   readonly held: number;
   readonly limit: number;
 }
 
-/** Metrics of a group that have a limit. */
+/** The names of the per-group metrics that have a limit. */
 export type ResourceName = {
   [N in MetricName]: (typeof METRICS)[N] extends MetricDeclaration<'limited', 'group'> ? N : never;
 }[MetricName];
 
-/** What a service or a group keeps. The names are always the same. */
+/** The sizes and limits of the bounded resources of a service or a Raft group. The set of keys never changes. */
 export type ResourceUsage = { readonly [N in ResourceName]?: ResourceLevel };
 
 /**
- * A service that lends: what a command gets belongs to its session only once the session has confirmed the command. If the command is given up before that, or
- * not confirmed when the session ends, it goes back.
+ * Implemented by a service whose results, such as deliveries, are only reserved until the session confirms their
+ * arrival. The reservation is undone if the session cancels the command or ends first.
  */
 export interface Reservations {
-  /** The answer to a repeat of the command; undefined when the command was lent nothing. */
+  /** Returns the response for a retry of the command, or undefined if nothing is reserved for the command. */
   reservedResult(session: number, lane: number): Outcome | undefined;
-  /** The session has received the answers to all commands up to that number. Outcomes of commands that were pending are confirmed one by one. */
+  /** Confirms the responses up to sequence number `lane`. Commands that had to wait are confirmed individually. */
   confirmUpTo(session: number, lane: number, at: Position): void;
-  /** The session has had what the command was lent. False when the command was lent nothing. */
+  /** Confirms that the session received the command's reserved result. Returns false if nothing was reserved. */
   confirm(session: number, lane: number, at: Position): boolean;
-  /** The session has given up the command, and with it what the command was lent. */
+  /** Releases what was reserved for a command that its session has cancelled. */
   cancel(session: number, lane: number, at: Position, effects: Effects): void;
 }
 
 /**
- * How an operation with the argument `A` is handled. Bad input leads to a refusal, never to an exception. These are methods, not functions, because the
- * compiler lets services with different declarations into one list only then.
+ * The handler signatures for an operation with argument `A`. Handlers reject bad input and never throw. They are
+ * declared as methods because only then does TypeScript allow services with different declarations in one list.
  */
 interface HandlerForms<A> {
-  /** Executes a command. */
   command(argument: A, command: Command, at: Position, effects: Effects): Outcome;
-  /** Answers a read from applied state. Ages are counted up to `now`. */
+  /** Serves a read from applied state. Ages in the response are relative to `now`. */
   read(argument: A, request: Pick<Command, 'name'>, now: Instant): Outcome;
 }
 
-/** A handler for each operation of a service. */
 export type Handlers<D extends ServiceDeclaration> = {
   readonly [N in keyof D['operations']]: D['operations'][N] extends Operation<infer A, unknown, infer F>
     ? HandlerForms<A>[F]
     : never;
 };
 
-/** Readers of arguments that come so often that the codec would be too slow. They return undefined for bytes that the codec has to read. */
+/** Fast decoders for the arguments of frequent operations. Returning undefined falls back to the general codec. */
 export type ArgumentReaders<D extends ServiceDeclaration> = {
   readonly [N in keyof D['operations']]?: D['operations'][N] extends Operation<infer A, unknown>
     ? (body: Buffer) => A | undefined
     : never;
 };
 
-/** Operations with their handlers. A handler is only called with an argument that fits the declaration (operations.ts). */
+/** Operations and their handlers. A handler is called only with an argument that matches its declaration. */
 export interface OperationProvider<D extends ServiceDeclaration = ServiceDeclaration> {
   readonly declaration: D;
   readonly handlers: Handlers<D>;
   readonly readers?: ArgumentReaders<D>;
 }
 
-/** A schedule with a cron expression whose next time is not known yet. */
+/** A cron schedule whose next run the leader has not computed yet. */
 export interface UnplannedSchedule {
   readonly queue: string;
   readonly name: string;
-  /** Index of the entry that made the schedule or last changed its times. */
+  /** Index of the entry that created the schedule or last changed its timing. */
   readonly made: number;
   readonly cron: string;
   readonly timezone: string;
-  /** The time at which the schedule last came, ms since 1970; 0 when it has not come yet. */
+  /** Unix time in ms of the schedule's last run, or 0 if it has not run yet. */
   readonly last: number;
 }
 
 /**
- * One service of a group: queues, sessions, locks, semaphores. All state that outlives an entry stands in tables; beside it a service
- * keeps what can be told from their rows, like indexes and counts. A service leaves out the methods that it does not need.
+ * One service of a Raft group, such as queues, sessions or locks. All state that outlives an entry must be in tables.
+ * Other fields can hold only what can be derived from the rows, such as indexes and counts.
  */
 export interface Service<D extends ServiceDeclaration = ServiceDeclaration> extends OperationProvider<D> {
-  /**
-   * Rows were read back into empty tables: makes indexes and counts from them. Called once at most, before any entry or read.
-   * `time`: cluster time of the last entry before the cut, ms.
-   */
+  /** Rebuilds derived state after loading a checkpoint of cluster time `time`. Called at most once, before any use. */
   onRestored?(time: number): void;
   readonly reservations?: Reservations;
-  /** Applies an entry that no client has sent; false when the entry is not for this service. Never throws. */
+  /** Applies an entry that a leader generated. Returns false if the entry is for another service. Never throws. */
   applyInternalEntry?(entry: InternalEntry, at: Position, effects: Effects): boolean;
-  /** What caches will be told once a proposed command is applied, as things stand now. They can be told at once. */
+  /** Predicts the recalls that a proposed command will cause, so that they can be sent before it is committed. */
   predictNotices?(command: ProposedCommand): readonly CacheNotice[];
   /**
-   * Takes those of the commands that wait here out of their lines. The caller answers them. Other commands may be served in their place, but only
-   * after all of these have left: none of these may be served because another one left.
+   * Removes these commands from the service's wait queues; the caller responds to them. The service must remove all of
+   * them before it serves other waiters, so that none of them is served because another was removed.
    */
   cancelWaits?(commands: readonly CommandId[], at: Position, effects: Effects): void;
-  /** Sessions have ended: removes what they held, and what waited for them. */
   onSessionsEnded?(sessions: readonly number[], at: Position, effects: Effects): void;
-  /** Sessions whose end this service has to learn although they may have no lane here, ascending. */
+  /** Sessions whose end the service must learn of although they may have no lane in this group, in ascending order. */
   watchedSessions?(): Iterable<number>;
-  /** Sessions of caches that have to give back lines, each with the number of requests that wait for it. */
+  /** The sessions of caches that must relinquish cache lines, each with the number of requests that wait for it. */
   blockedRequests?(): Iterable<readonly [session: number, requests: number]>;
-  /** Everything that a cache has to give back or to answer for. It is sent again after each new connection. */
+  /** A cache's outstanding recalls and orphaned cache lines. They are resent each time the cache reconnects. */
   noticesOf?(session: number): CacheNotices;
-  /** Time has passed: handles everything that is due. Called before each entry at which something is due. */
+  /** Runs all timed work that is due. Called before each entry at whose time one of the deadlines has passed. */
   advance?(at: Position, effects: Effects): void;
-  /** The earliest cluster time at which `advance` has something to do, or Infinity. */
+  /** Returns the earliest cluster time at which `advance` has work, or Infinity. */
   deadline?(): number;
-  /** The earliest date at which `advance` has something to do, or Infinity. */
+  /** Returns the earliest replicated wall-clock time (`Instant.date`) at which `advance` has work, or Infinity. */
   dateDeadline?(): number;
-  /** The earliest wall time at which `advance` has something to do, or Infinity. */
+  /** Returns the earliest Unix time (`Instant.wall`) at which `advance` has work, or Infinity. */
   wallDeadline?(): number;
-  /** The longest time that may pass without an entry, ms. */
+  /** The longest time for which the Raft group can go without a log entry. */
   readonly idle_ms_max?: number;
-  /** Schedules whose next time the leader has to compute: nodes may have different data on time zones, so applying an entry must not depend on it. */
+  /** The leader computes cron runs, because time zone data can differ between nodes and must not affect a replica. */
   unplannedSchedules?(): Iterable<UnplannedSchedule>;
-  /** How much the service keeps of what has a limit. */
   resourceUsage(): ResourceUsage;
 }
 
-/** The outcome of a command that waits in a line. */
 export const PENDING: Outcome = { form: 'pending' };
 
-/** An outcome with a MessagePack value. */
+/** Creates a successful outcome from a MessagePack-encoded value. */
 export function result(bytes: Buffer): Outcome {
   return { form: 'result', bytes };
 }
 
-/** A refusal. The default message is that of the catalogue. A message that is too long for a reply is truncated. */
+/** The message defaults to the standard text of the error code, and is truncated to fit into a response. */
 export function rejection(
   code: ErrorCode,
   message: string = CODES[code].meaning,
@@ -247,10 +237,8 @@ export function rejection(
   return { form: 'refusal', code, message: message.length > max ? clipText(message, max) : message, details };
 }
 
-/** The refusal of a command that would have to wait, when too many of its session wait already: see `Effects.mayWait`. */
 export const TOO_MANY_PENDING: Outcome = rejection('WAIT_LIMIT', 'this session has too many waiting commands');
 
-/** The outcome of a waiting command when its session has no room for another one: see `Effects.hasRoom`. */
 export const TOO_MANY_UNCONFIRMED: Outcome = rejection(
   'WAIT_LIMIT',
   'this session has too many bytes of responses that the client has not confirmed',

@@ -1,4 +1,4 @@
-/** Builds the state machines from their services: the one of `c`, and the one of a shard. */
+/** Assembles the state machines of the coordination group `c` and of the shards from their services. */
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { ValueStore } from './cache/entries.js';
 import { CacheLineCounts, type CacheLineLimits, CoherenceService } from './cache/lines.js';
@@ -21,7 +21,7 @@ import { SessionService } from './sessions.js';
 import { Tables } from './tables.js';
 import { type OnUserChange, type UserLimits, UserService } from './users/users.js';
 
-/** Limits. Tests may set lower ones. */
+/** Overrides of the default limits, so that tests can set lower ones. */
 export interface MachineLimits {
   readonly lanes?: LaneLimits;
   readonly queue?: QueueLimits;
@@ -35,14 +35,13 @@ export interface MachineLimits {
   readonly users?: UserLimits;
 }
 
-/** Counters of the services since the node was started, for metrics. They survive a snapshot. */
+/** The services' counters for metrics, since the node started. Installing a snapshot does not reset them. */
 export class ServiceCounts {
   readonly locks = new LockCounts();
   readonly lines = new CacheLineCounts();
   readonly queues = new QueueCounts();
 }
 
-/** The machine of `c`, and those of its services that the node reads. */
 export interface CoordinationMachine {
   readonly machine: GroupMachine;
   readonly sessions: SessionService;
@@ -52,10 +51,7 @@ export interface CoordinationMachine {
   readonly users: UserService;
 }
 
-/**
- * The state machine of `c` with empty tables. This group keeps sessions, locks, semaphores, the map of the cluster, the names of files, and users. `forgotten`
- * is called with each version of a file that is removed.
- */
+/** Creates the empty state machine of group `c`. `onVersionDeleted` is called for each deleted file version. */
 export function createCoordinationMachine(
   tables = new Tables(),
   limits: MachineLimits = {},
@@ -69,7 +65,7 @@ export function createCoordinationMachine(
   const semaphores = new SemaphoreService(tables, clientOf, limits.semaphores);
   semaphores.onPermitsRevoked = (session, owner, name, effects) =>
     locks.notifyPermitsRevoked(session, owner, name, effects);
-  // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
+  // The minimum token is read after `advance` has run for the entry, so locks that have expired are already gone.
   const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.lowestHeldToken(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
@@ -79,10 +75,7 @@ export function createCoordinationMachine(
   return { machine, sessions, locks, cluster, files, users };
 }
 
-/**
- * The state machine of a shard with empty tables. A shard keeps queues and lines of the cache. `messages` and `values` are empty stores, for messages of queues
- * and values of keys.
- */
+/** Creates the empty state machine of a shard. The stores `messages` (queues) and `values` (keys) must be empty. */
 export function createShardMachine(
   group: string,
   tables = new Tables(),

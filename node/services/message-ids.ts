@@ -1,16 +1,16 @@
 /**
- * The ids of messages. Within a queue they rise from 1 and are never used twice, although nothing is stored for an empty queue. That works because a fixed
- * number of counters is shared by all queues: the hash of a queue's name selects its counter.
+ * Allocates message IDs. Within a queue they increase from 1 and are never reused, although an empty queue stores
+ * nothing. This works because all queues share a fixed set of counters, selected by the hash of the queue's name.
  */
 import { numberKey, stringKey } from './keys.js';
 import { numberRow } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
-/** Bits of the hash that select a counter. Few queues of a shard share one; when two do, each lacks the ids that the other has used. */
+/** Hash bits that select a counter. The few queues that share a counter have gaps in their message IDs. */
 const COUNTER_BITS = 12;
 
-/** Where counters begin that have no row. It is 0, but in a cluster that began with a backup: there the old cluster may have used them since. */
+/** The initial value of unused counters: 0, except after a restore, because the old cluster may have used them. */
 export class CounterFloor {
   readonly #table: Table<string, number>;
 
@@ -24,7 +24,7 @@ export class CounterFloor {
 }
 
 export class MessageIds {
-  /** counter -> the last id that it gave. */
+  /** Counter number -> the last message ID that the counter allocated. */
   readonly #counters: Table<number, number>;
   readonly #floor: CounterFloor;
 
@@ -33,12 +33,11 @@ export class MessageIds {
     this.#floor = new CounterFloor(tables);
   }
 
-  /** The greatest id that a message of the queue can have had. */
+  /** Returns the highest ID that a message of the queue can have had. */
   last(queue: string): number {
     return this.#counters.get(counterOf(queue)) ?? this.#floor.value;
   }
 
-  /** The id of the next message of a queue. */
   next(queue: string): number {
     const counter = counterOf(queue);
     const id = (this.#counters.get(counter) ?? this.#floor.value) + 1;
@@ -47,7 +46,7 @@ export class MessageIds {
   }
 }
 
-/** The counter of a name. FNV-1a with one more step of mixing, so that names which differ in one character get unrelated counters. */
+/** Hashes a name to a counter number. FNV-1a plus one mixing step, so that similar names get unrelated counters. */
 export function counterOf(queue: string): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < queue.length; i++) hash = Math.imul(hash ^ queue.charCodeAt(i), 0x01000193);

@@ -1,4 +1,4 @@
-/** The operations of a group. Each command and read is checked against the declaration of its operation, once, before its service sees it. */
+/** Validates each command and read once against its operation's declaration, then calls the service's handler. */
 import { decode } from '../../protocol/codec.js';
 import { FieldError } from '../../protocol/fields.js';
 import type { Operation, OperationKind } from '../../protocol/services/service.js';
@@ -20,7 +20,6 @@ interface RegisteredOperation {
   readonly readArgument: ((body: Buffer) => unknown) | undefined;
 }
 
-/** A request for an operation. */
 type OperationRequest = Pick<Command, 'operation' | 'name' | 'body'>;
 
 const WRONG_FORM = {
@@ -42,12 +41,11 @@ export class OperationDispatcher {
         });
   }
 
-  /** The operation with that number; undefined when no service of this group has it. */
   find(number: number): Operation<unknown, unknown> | undefined {
     return this.#registry.get(number)?.operation;
   }
 
-  /** Answers a read that did not come through the log, so that the declared bounds apply to it. */
+  /** Serves a read that did not go through the log, and so must still be checked against the declared bounds. */
   read(request: OperationRequest, now: Instant, effects: Effects): Outcome {
     const invalid =
       this.find(request.operation)?.form === 'read' ? validateArgument(request.operation, request.body) : undefined;
@@ -57,8 +55,8 @@ export class OperationDispatcher {
   }
 
   /**
-   * Checks a command or a read, and has it handled. `precisely`: an argument that is too long gets a code of its own. Earlier releases answer INVALID to it,
-   * so commands do as well until all members are of this release.
+   * Validates and runs a command or a read. With `useSpecificCodes`, an oversized argument gets its own error code.
+   * Earlier releases return `INVALID` for it, so commands must do the same until all members are upgraded.
    */
   run(
     form: OperationKind,
@@ -84,7 +82,6 @@ export class OperationDispatcher {
   }
 }
 
-/** The refusal of an argument that does not fit the operation. */
 export function rejectMalformed(name: string, { takes }: Pick<Operation<unknown, unknown>, 'takes'> = {}): Rejection {
   return rejection(
     'INVALID',

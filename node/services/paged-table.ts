@@ -1,13 +1,13 @@
 /**
- * A table that may outgrow memory. Its rows are in the state store; memory has the rows that have changed since the last cut, and a few that were read. A start
- * reads none of them.
+ * A table that can outgrow memory. Its rows are in the state store, and are not read at startup. Memory holds only the
+ * rows that changed since the last checkpoint, and a read cache.
  *
- * There are three layers, and an upper one hides the rows of those below: `recent` has the changes since the last cut, `frozen` those of the last cut while it
- * is being written, and the state store has the rest. To begin a cut takes no time: the upper layer becomes the middle one. That is why values must never
- * change in place.
+ * There are three layers, each of which hides the rows below it: `recent` has the changes since the last checkpoint
+ * began, `frozen` has those that are being checkpointed, and the state store has the rest. Beginning a checkpoint only
+ * turns `recent` into `frozen`, so values must never change in place.
  *
- * The number of rows is stored in a row of its own, under the empty key, which comes before all others. Older releases do not know this row, and read all rows
- * at a start. So it is written only after `countRows` has told that all members understand it; until then, this release counts the rows at each start too.
+ * The row count is stored under the empty key, which sorts first. Older releases cannot read that row, so it is written
+ * only after `enableRowCounts`. Until then, each startup reads all rows to count them.
  */
 import { decode, encode, encodeBorrowed } from '../../protocol/codec.js';
 import { u53 } from '../../protocol/fields.js';
@@ -18,45 +18,41 @@ import type { StoredRows } from './rows-below.js';
 import type { RowCodec } from './stored-table.js';
 import { createIndex, type SortedIndex } from './table.js';
 
-/** In a layer: the row is deleted, whatever the layers below have. */
+/** Marks a row as deleted in one layer, and hides its value in the layers below. */
 const TOMBSTONE = Symbol('gone');
-/** A changed row. It is modified in place while it is in `recent`. */
+/** A changed row. This object is modified in place while it is in the `recent` layer. */
 interface RowChange<V> {
   value: V | typeof TOMBSTONE;
-  /** True if the layers below have a row with this key. */
+  /** True if an older layer or the state store has a row with this key. */
   readonly existsBelow: boolean;
-  /** The row's share of `dirty`. */
   bytes: number;
 }
 type Layer<K, V> = SortedIndex<K, RowChange<V>>;
 
-/** Size of the read cache if the state store provides no shared budget. */
+/** Size of the table's read cache if the state store provides no shared budget. */
 const READ_CACHE_BYTES_DEFAULT = 512 << 10;
-/** Memory that a row takes besides its data, roughly. */
 const ROW_OVERHEAD_BYTES = 120;
-/** The version of rows that introduced the number of rows. */
 export const ROW_COUNTS_SINCE = 4;
 const COUNT_KEY = Buffer.alloc(0);
 
-/** The format of a paged table's rows. */
 export interface PagedRowCodec<K, V> extends RowCodec<K, V> {
-  /** Memory that the row's strings, buffers and arrays take, roughly. Default: 0. */
+  /** Returns the approximate memory use of the row's strings, buffers and arrays. Default: 0. */
   bytesOf?(key: K, value: V): number;
   /** Called for each loaded row if the state store has no derived tables yet, so that the caller can rebuild them. */
   index?(key: K, value: V): void;
-  /** For tables whose row count is newer than COUNTED_SINCE: its version of rows, and whether it may be stored now. */
+  /** For a row count newer than `ROW_COUNTS_SINCE`: its row format version, and whether it can be stored now. */
   readonly rowCount?: { readonly since: number; isAllowed(): boolean };
 }
 
 export interface PagedIndex<K, V> extends SortedIndex<K, V> {
-  /** `isNew`: the caller guarantees that the table has no such row, which saves a read of the state store. */
+  /** With `isNew`, the caller guarantees that the key is absent, which saves a read of the state store. */
   put(key: K, value: V, isNew?: boolean): void;
 }
 
 export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   readonly isDerived: boolean;
   size = 0;
-  /** True when the state store had the number of rows, so that no other row has to be loaded. */
+  /** True if the row count was loaded from the state store, so that no other row has to be loaded. */
   hasStoredCount = false;
   readonly #keyCodec: KeyCodec<K>;
   readonly #rowCodec: PagedRowCodec<K, V>;
@@ -64,25 +60,23 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   #recent: Layer<K, V>;
   #frozen: Layer<K, V>;
   readonly #readCache: ReadCache<K, V | typeof TOMBSTONE>;
-  /** Sum of `bytes` in `recent`. */
   #recentBytes = 0;
-  /** True when the number of rows is to be stored. */
   #isCountEnabled = false;
-  /** The number of rows in the state store, or that it will have when the current cut is flushed; -1: it has none. */
+  /** The row count in the state store once the current checkpoint is flushed, or -1 if no count is stored. */
   #storedCount = -1;
-  /** True when the state store has no row of this table, and need not be asked. */
+  /** True if the state store has no rows of this table, so that lookups can skip it. */
   #isStoreEmpty = true;
   #unwrittenRows: IterableIterator<[K, RowChange<V>]> | undefined;
   #isCountWritten = true;
   #checkpointSize = 0;
-  /** Rises with each change, so that a scan knows when to start anew. */
+  /** Incremented by each change, so that a running scan knows when to seek again. */
   #changeCount = 0;
-  /** The first row, while it is known. */
+  /** Caches the result of `first`. Undefined if it must be recomputed. */
   #firstRow: { readonly row: [K, V] | undefined } | undefined;
-  /** No row is before this key. A table that is consumed from the front would otherwise rescan all deleted rows. */
+  /** No row has a lower key. Without this, a table that is consumed from the front would rescan its deleted rows. */
   #lowerBound: K | undefined;
 
-  /** `derived`: the rows can be derived from those of other tables, as in earlier releases. They are stored only once rows are counted. */
+  /** A `derived` table can be rebuilt from other tables, and is stored only once row counts are enabled. */
   constructor(key: KeyCodec<K>, row: PagedRowCodec<K, V>, storedRows: StoredRows, derived = false) {
     this.#keyCodec = key;
     this.#rowCodec = row;
@@ -119,9 +113,9 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     this.size--;
     const change = existing ?? this.#track(key, value);
     change.value = TOMBSTONE;
-    // Scans must read past a deleted row until a checkpoint removes it, so it counts with its full size.
+    // Scans must read past a deleted row until a checkpoint removes it, so the row counts with its full size.
     this.#setDirtyBytes(change, change.existsBelow ? this.#bytesOf(key, value) : 0);
-    // The state store never hears of a row that was added and deleted between two cuts.
+    // A row that is added and deleted between two checkpoints never reaches the state store.
     if (!change.existsBelow) this.#recent.delete(key);
     this.#changeCount++;
     if (this.#firstRow?.row !== undefined && this.#keyCodec.compare(key, this.#firstRow.row[0]) === 0) {
@@ -155,7 +149,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   }
 
   get dirtyBytes(): number {
-    // Rows that are held back cannot be written, so they count only once the next checkpoint will release them.
+    // Derived rows that cannot be stored yet count only once the next checkpoint will be allowed to write them.
     const isWaiting = this.#recentBytes > 0 && this.#isHeldBack && this.#rowCodec.rowCount?.isAllowed() !== true;
     return isWaiting ? 0 : this.#recentBytes;
   }
@@ -165,7 +159,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     return this.size === 0 || this.isDerived ? ROWS_VERSION.oldest : (this.#rowCodec.since ?? ROWS_VERSION.oldest);
   }
 
-  /** All members understand the row with the number of rows, so it is stored from now on. */
+  /** Starts storing the row count. The caller must ensure that all members can read it. */
   enableRowCounts(): void {
     this.#isCountEnabled ||= this.#rowCodec.rowCount?.isAllowed() ?? true;
   }
@@ -228,7 +222,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
       return;
     }
     this.#isStoreEmpty = false;
-    // Decode the value once, so that damage shows at the start.
+    // Decode the value once, so that corruption is detected at startup.
     const decoded = this.#keyCodec.decode(key);
     const unpacked = this.#rowCodec.unpack(decode(value), decoded);
     this.#storedRows.retain?.(key, value);
@@ -237,12 +231,12 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     this.#rowCodec.index?.(decoded, unpacked);
   }
 
-  /** True while the rows cannot be stored yet: they are derived from other rows at the next start. */
+  /** True while this derived table cannot be stored yet, and so is rebuilt from other tables at each startup. */
   get #isHeldBack(): boolean {
     return this.isDerived && !this.#isCountEnabled;
   }
 
-  /** Adds a row to `recent`, with the value that it has below. */
+  /** Adds a row to `recent`. `value` is the row's value in the older layers. */
   #track(key: K, value: V | typeof TOMBSTONE): RowChange<V> {
     const change: RowChange<V> = { value, existsBelow: value !== TOMBSTONE, bytes: 0 };
     this.#recent.put(key, change);
@@ -258,7 +252,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     return ROW_OVERHEAD_BYTES + (this.#rowCodec.bytesOf?.(key, value) ?? 0);
   }
 
-  /** What the layers below `recent` have for a key. `caches`: false if the row is about to change anyway. */
+  /** Looks up a key in the layers below `recent`. `shouldCache` is false if the row is about to change anyway. */
   #getOlder(key: K, shouldCache: boolean): V | typeof TOMBSTONE {
     const change = this.#frozen.get(key);
     if (change !== undefined) return change.value;
@@ -277,7 +271,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     return value;
   }
 
-  /** All rows from `from` up to `to`, merged from all layers. Nothing may change meanwhile. */
+  /** Yields the rows from `from` up to `to`, merged from all layers. The table must not change during the loop. */
   *#scanMerged(from: K | undefined, to: K | undefined): IterableIterator<[K, V]> {
     const { compare } = this.#keyCodec;
     const layers = [scanLayer(this.#recent, from, to), scanLayer(this.#frozen, from, to), this.#scanStored(from, to)];

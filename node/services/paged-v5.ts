@@ -1,7 +1,7 @@
 /**
- * Opens tables that release 0.2.0 kept in memory, and their derived indexes. Their rows have the same format as before,
- * so they are paged at once. Release 0.2.0 rejects row counts and derived rows in them, so those are stored only after
- * the rules switch. Until then each start reads all rows and rebuilds the derived tables in memory.
+ * Opens, as paged tables, the tables that release 0.2.0 kept in memory, and their derived indexes. Their row format is
+ * unchanged, so paging starts immediately. Release 0.2.0 rejects row counts and derived rows, so those are stored only
+ * after the switch to `RULES_V4`. Until then, each startup reads all rows and rebuilds the derived tables.
  */
 import type { KeyCodec } from './keys.js';
 import type { PagedIndex, PagedRowCodec } from './paged-table.js';
@@ -9,7 +9,7 @@ import type { Tables } from './tables.js';
 
 const ROWS_V5 = 5;
 
-/** `derived`: see `Part`. A derived table is filled by the `index` function of its source table's row. */
+/** A `derived` table (see `RowStore`) is filled by the `index` function of its source table's row codec. */
 export function openPagedV5<K, V>(
   tables: Tables,
   name: string,
@@ -17,7 +17,7 @@ export function openPagedV5<K, V>(
   row: PagedRowCodec<NoInfer<K>, V>,
   derived = false,
 ): PagedIndex<K, V> {
-  // The switch writes the first row of version 5.
+  // The switch to `RULES_V4` writes the first row of format version 5, which raises `tables.version`.
   const codec: PagedRowCodec<K, V> = {
     ...row,
     rowCount: { since: ROWS_V5, isAllowed: () => tables.version >= ROWS_V5 },

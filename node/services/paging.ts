@@ -1,18 +1,17 @@
 /**
  * Limits list responses by rows, MessagePack items and bytes, so that every response passes the codec and fits a frame.
- * A page depends only on the rows that are added to it. Commands use pages too, so changing a limit here changes apply
- * behaviour (rules.ts).
+ * A page depends only on the rows that are added to it. Commands use pages too, so changing a limit here changes the
+ * result of existing log entries (see `Rules`).
  */
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Outcome, rejection, result } from './machine.js';
 
-/** Encoded size of a page's rows. The rest of a frame is left for the values and the message around the list. */
+/** Maximum encoded size of a page's rows. The rest of the frame is reserved for the message around the list. */
 export const PAGE_BYTES_MAX = LIMITS.frame_bytes_max - 8192;
-/** MessagePack items of a page's rows. The rest is left for the values and the message around the list. */
+/** Maximum number of MessagePack items in a page's rows. The rest is reserved for the message around the list. */
 export const PAGE_ITEMS_MAX = LIMITS.items_max - 64;
 
-/** The rows of one list response. */
 export class ResponsePage<Row = unknown> {
   readonly rows: Row[] = [];
   readonly #rows_max: number;
@@ -21,18 +20,17 @@ export class ResponsePage<Row = unknown> {
   #bytes = 0;
   #hasMore = false;
 
-  /** `rows_max`: the lower of the caller's limit and the declared length of the list. */
+  /** `rows_max` must be the lower of the client's limit and the operation's declared maximum list length. */
   constructor(rows_max: number, bytes_max = PAGE_BYTES_MAX) {
     this.#rows_max = rows_max;
     this.#bytes_max = Math.min(bytes_max, PAGE_BYTES_MAX);
   }
 
-  /** True if a row was rejected, so the list continues after this page. */
   get hasMore(): boolean {
     return this.#hasMore;
   }
 
-  /** True if `add` would reject any row. Lets a caller avoid building a row that is expensive. */
+  /** True if `add` would reject any row. Lets a caller avoid building an expensive row. */
   get isFull(): boolean {
     return this.#hasMore || this.rows.length >= this.#rows_max;
   }
@@ -67,7 +65,7 @@ export class ResponsePage<Row = unknown> {
   }
 }
 
-/** The first rows of `source` that fit one page. Reads at most one more row than it returns. */
+/** Fills a page with the first rows of `source`. Reads at most one row more than it returns. */
 export function fillPage<Row>(source: Iterable<Row>, rows_max: number, bytes_max?: number): ResponsePage<Row> {
   const page = new ResponsePage<Row>(rows_max, bytes_max);
   for (const row of source) if (!page.add(row)) break;
@@ -75,8 +73,8 @@ export function fillPage<Row>(source: Iterable<Row>, rows_max: number, bytes_max
 }
 
 /**
- * The response of an operation whose clients treat a short list as the end: the first `rows_max` rows, or TOO_BIG if
- * they do not fit. `advice` is the next step for the error message.
+ * Builds the response of an operation whose clients treat a short list as complete: the first `rows_max` rows, or
+ * `TOO_BIG` if they do not fit. `advice` is appended to the error message.
  */
 export function listAllOrReject(source: Iterable<unknown>, rows_max: number, advice: string): Outcome {
   const { rows, hasMore } = fillPage(source, rows_max);
@@ -90,7 +88,7 @@ function numberBytes(value: number): number {
   return value < 0x1_0000 ? 3 : 5;
 }
 
-/** Upper bound for a string or binary with its header. Below `inlineBelow` the length is part of the lead byte. */
+/** Upper bound on the encoded size of a string or binary. Lengths below `inlineBelow` fit into the type byte. */
 function sizedBytes(length: number, inlineBelow: number): number {
   if (length < inlineBelow) return length + 1;
   return length + (length < 0x1_0000 ? 3 : 5);

@@ -1,51 +1,46 @@
-/** The parts of a group's state, each with a name: tables in memory, and stores that write their rows in a format of their own. */
+/** The interface of a named piece of a Raft group's state: a table, or a store with its own row format. */
 
 /**
- * Versions of rows that can be read here. A checkpoint names the oldest version that has all of its rows. When a later version changes a format, rows change
- * one by one, whenever they are written anyway: so each part reads every format that its rows ever had, and each row shows which one it has.
+ * The row format versions that this release reads. A checkpoint carries the oldest version that can represent its rows.
+ * Rows migrate only when they are rewritten, so each store must recognize and read every format that it has ever had.
  */
 export const ROWS_VERSION = { oldest: 2, newest: 5 } as const;
 
-/** Rows with a common name. They can be written as they were at one moment while they go on changing, and read back. */
+/** A named set of rows that can be checkpointed while it keeps changing, and loaded again. */
 export interface RowStore {
-  /** Number of rows. For a store that puts several things into a row, the number of these things. */
+  /** Number of rows or, in a store that packs several items into a row, the number of items. */
   readonly size: number;
-  /** Bytes changed since the last cut, roughly. This decides when the next cut begins. */
+  /** Approximate number of bytes changed since the last checkpoint began. Used to schedule the next checkpoint. */
   readonly dirtyBytes: number;
-  /** The oldest version of rows in which the present rows can be stored. */
+  /** The oldest row format version that can represent the current rows. */
   readonly version: number;
-  /**
-   * Every row as the bytes of its key and its value, ascending by the bytes of the key, and independent of the history of the part: for fingerprints and for
-   * replicas that are built to be compared. `load` accepts them.
-   */
+  /** Yields all rows in key order, as `load` accepts them. Equal states yield equal bytes, whatever their history. */
   rows(): IterableIterator<[Buffer, Buffer]>;
-  /** Begins a cut: everything that has changed since the last one belongs to it. Not called again before the last cut is flushed. */
+  /** Captures all changes since the previous checkpoint, which must already be flushed. */
   beginCheckpoint(): void;
   /**
-   * Writes rows of the cut as they were when it began, each once, ascending by the bytes of the key, until `out` is full. True when none is left. It may return
-   * false before `out` is full, because a call looks only at a limited number of rows.
+   * Writes the checkpoint's rows as they were when it began, each once and in key order, until `out` is full. Returns
+   * true if no row is left. It can return false before `out` is full, because one call scans a limited number of rows.
    */
   write(out: RowSink): boolean;
-  /** The whole cut is in the state store. */
+  /** Called when the whole checkpoint is durable in the state store. */
   onFlushed(): void;
-  /** Loads a row that was read back, before anything else happens to the part. Rows come ascending by the bytes of the key. */
+  /** Loads a stored row, before any other use of the store. Rows arrive in ascending order of their encoded keys. */
   load(key: Buffer, value: Buffer): void;
-  /** True when the following rows need not be loaded: the part reads them when they are wanted. */
+  /** True if the remaining rows need not be loaded, because the store knows their count and reads them on demand. */
   readonly hasStoredCount?: boolean;
-  /** True when the rows are derived from those of other parts, so that they add nothing to the state. */
+  /** True if the rows can be rebuilt from other stores, and so add nothing to the logical state. */
   readonly isDerived?: boolean;
-  /** All members understand the row with the number of rows. */
+  /** Called once all members can read a stored row count. */
   enableRowCounts?(): void;
 }
 
-/** Receives the rows of a cut. Keys come without the name of the part. Keys and values have to be copied within the call. */
+/** Receives a checkpoint's rows. Keys exclude the table name. The sink must copy keys and values during the call. */
 export interface RowSink {
-  /** True when no more rows should come in this slice. One row too many does no harm. */
+  /** True if the current slice should receive no more rows. One extra row is harmless. */
   readonly isFull: boolean;
-  /** Stores a row. */
   put(key: Buffer, value: Buffer): void;
-  /** Stores a row whose value is still to be written: into the returned memory, before anything else is told. */
+  /** Adds a row and returns the buffer for its value, which the caller must fill before its next call to the sink. */
   reserve(key: Buffer, bytes: number): Buffer;
-  /** Deletes a row that the state store has. */
   delete(key: Buffer): void;
 }

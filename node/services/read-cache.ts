@@ -1,8 +1,8 @@
-/** Caches of rows that paged tables have read from the state store. Their contents never influence a result. */
+/** Caches of rows that paged tables have read from the state store. Their contents never affect a result. */
 import type { Compare } from './keys.js';
 import { createIndex, type SortedIndex } from './table.js';
 
-/** Limits the bytes of several caches together. When the limit is reached, all of them are emptied. */
+/** Limits the total size of several read caches. When the limit is reached, all of them are cleared. */
 export class ReadBudget {
   readonly #bytes_max: number;
   readonly #caches = new Set<{ clear(): void }>();
@@ -12,21 +12,19 @@ export class ReadBudget {
     this.#bytes_max = bytes_max;
   }
 
-  /** Accounts for a row that the cache is about to add. A single row may exceed the limit. */
+  /** Accounts for a row that the cache is about to add. A single row can exceed the limit. */
   reserve(cache: { clear(): void }, bytes: number): void {
     if (this.#bytes + bytes > this.#bytes_max) for (const other of this.#caches) other.clear();
     this.#caches.add(cache);
     this.#bytes += bytes;
   }
 
-  /** Accounts for a cache that has dropped all its rows. */
   release(cache: { clear(): void }, bytes: number): void {
     this.#caches.delete(cache);
     this.#bytes -= bytes;
   }
 }
 
-/** The cached rows of one table. */
 export class ReadCache<K, V> {
   readonly #compare: Compare<K>;
   readonly #budget: ReadBudget;
@@ -43,7 +41,7 @@ export class ReadCache<K, V> {
     return this.#rows.get(key);
   }
 
-  /** Adds a row that is not cached yet. */
+  /** The key must not be cached yet. */
   add(key: K, value: V, bytes: number): void {
     this.#budget.reserve(this, bytes);
     this.#rows.put(key, value);

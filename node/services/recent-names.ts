@@ -1,6 +1,5 @@
-/** The names that were used last, for example of queues or locks, for people who watch. No decision depends on them, and each replica may have others. */
+/** Tracks the most recently used names, such as queue or lock names, for monitoring only. Replicas can differ. */
 
-/** Most names that are remembered. */
 const NAMES_MAX = 8;
 
 export class RecentNames {
@@ -14,7 +13,7 @@ export class RecentNames {
     names[index] = name;
   }
 
-  /** The names, the one that was used last at the end. */
+  /** Returns the names from least to most recently used. */
   all(): IterableIterator<string> {
     return this.#names.values();
   }

@@ -1,50 +1,46 @@
 /**
- * The replies that a lane still remembers: a ring of offsets in a typed array, and one buffer with all bytes. So a full lane of 1,024 small replies is two
- * objects on the heap instead of 1,024, and a lane whose replies are all confirmed takes hardly any memory.
+ * The cached responses of one session in one Raft group: a ring buffer of offsets, and one buffer for all bytes. 1,024
+ * small responses are therefore two heap objects instead of 1,024, and an empty cache takes almost no memory.
  */
 
 import { bytes, FieldError, list, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 
-/** Length of the ring at first, and after all replies were confirmed. */
 const RING_LENGTH_MIN = 8;
-/** Length of the first buffer. */
 const BUFFER_BYTES_MIN = 64;
-/** When all replies are confirmed, a ring or buffer that is longer than this is given back. */
+/** Once all responses are confirmed, an offset ring or a byte buffer that is longer than these limits is freed. */
 const IDLE_RING_LENGTH_MAX = 64;
 const IDLE_BUFFER_BYTES_MAX = 4096;
-/** Up to this many bytes, a loop copies faster than a call. */
+/** A loop copies up to this many bytes faster than `Buffer.copy` does. */
 const LOOP_BYTES_MAX = 24;
 
 const EMPTY_BUFFER: Buffer = Buffer.alloc(0);
 
 const PACKED = tuple(u53, u53, list(u32, LIMITS.window_max), bytes(Number.POSITIVE_INFINITY));
 
-/** The records of the lane numbers `confirmed` + 1 to `last`: a kind byte and bytes each. */
+/** Holds the responses to the sequence numbers `confirmed + 1` to `last`, each as a kind byte and a payload. */
 export class ResponseCache {
-  /** The number of the last command that has run here, or was closed. */
+  /** The sequence number of the last command that has run or was cancelled. */
   last = 0;
-  /** Records up to this number are forgotten. */
+  /** Responses up to this sequence number have been confirmed by the client and dropped. */
   confirmed = 0;
-  /** The end of record n is at n modulo the length, which is a power of 2. Offsets count all bytes since the lane began. */
+  /** End offset of response n, at index n modulo the length (a power of 2). Offsets count all bytes ever appended. */
   #ends = new Float64Array(RING_LENGTH_MIN);
-  /** The bytes from offset `base` on. Those before offset `start` are no longer used. */
+  /** Holds the response bytes from offset `base` on. Bytes before offset `start` are no longer used. */
   #arena: Buffer = EMPTY_BUFFER;
   #base = 0;
   #start = 0;
   #end = 0;
 
-  /** Number of records. */
   get size(): number {
     return this.last - this.confirmed;
   }
 
-  /** Bytes of all records. */
   get bytes(): number {
     return this.#end - this.#start;
   }
 
-  /** Adds the record with the number `last` + 1. The bytes are copied. */
+  /** Copies `bytes` into the cache as the response to sequence number `last + 1`. */
   append(kind: number, bytes: Buffer): void {
     if (this.size === this.#ends.length) this.#growRing();
     this.#ensureCapacity(1 + bytes.length);
@@ -57,7 +53,6 @@ export class ResponseCache {
     this.#ends[this.#slotOf(this.last)] = this.#end;
   }
 
-  /** Forgets the records up to `number`. */
   dropUpTo(sequence: number): void {
     const upTo = Math.min(sequence, this.last);
     if (upTo <= this.confirmed) return;
@@ -69,36 +64,33 @@ export class ResponseCache {
     if (this.#ends.length > IDLE_RING_LENGTH_MAX) this.#ends = new Float64Array(RING_LENGTH_MIN);
   }
 
-  /** True while the record with that number is remembered. */
   has(sequence: number): boolean {
     return sequence > this.confirmed && sequence <= this.last;
   }
 
-  /** The kind of a remembered record. */
   kindOf(sequence: number): number {
     return this.#arena[this.#startOf(sequence) - this.#base] as number;
   }
 
-  /** One byte of a remembered record, without a copy. */
+  /** Reads one payload byte of a cached response, without copying the payload. */
   byteAt(sequence: number, offset: number): number {
     return this.#arena[this.#startOf(sequence) + 1 + offset - this.#base] as number;
   }
 
-  /** The bytes of a remembered record, as a copy. */
+  /** Returns a copy of the payload. */
   bytesOf(sequence: number): Buffer {
     return Buffer.from(
       this.#arena.subarray(this.#startOf(sequence) + 1 - this.#base, this.#endOf(sequence) - this.#base),
     );
   }
 
-  /** All records as a MessagePack value: [last, confirmed, lengths, bytes]. */
   pack(): unknown[] {
     const lengths: number[] = [];
     for (let n = this.confirmed + 1; n <= this.last; n++) lengths.push(this.#endOf(n) - this.#startOf(n));
     return [this.last, this.confirmed, lengths, this.#arena.subarray(this.#start - this.#base, this.#end - this.#base)];
   }
 
-  /** Reads what `pack` returned. @throws FieldError when the value is invalid */
+  /** The inverse of `pack`. @throws FieldError if the value is invalid */
   static unpack(packed: unknown): ResponseCache {
     const [last, confirmed, lengths, records] = PACKED.check(packed);
     const cache = new ResponseCache();
@@ -123,7 +115,7 @@ export class ResponseCache {
     return this.#ends[this.#slotOf(sequence)] as number;
   }
 
-  /** Lane numbers may exceed 2^32, but only the low bits matter here. */
+  /** Sequence numbers can exceed 2^32, but only their low bits select the slot. */
   #slotOf(sequence: number): number {
     return sequence & (this.#ends.length - 1);
   }
@@ -134,7 +126,7 @@ export class ResponseCache {
     this.#ends = wider;
   }
 
-  /** Makes room for `size` bytes behind the last record: moves the used bytes to the front when they are the smaller part, else takes a larger buffer. */
+  /** Ensures space for `size` more bytes. Compacts the buffer if it stays at most half full, and otherwise grows it. */
   #ensureCapacity(size: number): void {
     if (this.#end - this.#base + size <= this.#arena.length) return;
     const live = this.#arena.subarray(this.#start - this.#base, this.#end - this.#base);

@@ -1,19 +1,18 @@
-/** The rows that a state store has of one table, for a table that keeps only newer ones in memory. */
+/** A paged table's access to its rows in the state store. */
 import type { ReadBudget } from './read-cache.js';
 import { createIndex, type SortedIndex } from './table.js';
 
-/** The rows of one table as of its last flushed cut, as bytes. Reads are synchronous. */
+/** The encoded rows of one table as of its last flushed checkpoint. Reads are synchronous. */
 export interface StoredRows {
-  /** Shared by the read caches of all tables of a node. Default: the table has a small budget of its own. */
+  /** Shared by the read caches of all tables of a node. If undefined, the table gets a small budget of its own. */
   readonly budget?: ReadBudget | undefined;
   get(key: Buffer): Buffer | undefined;
-  /** The rows behind that key, ascending. */
   scanAfter(after: Buffer): IterableIterator<readonly [key: Buffer, value: Buffer]>;
-  /** Called when a row was loaded, or a cut with it was flushed; null: the row is deleted. Undefined when a state store has the row by then. */
+  /** Only if no state store backs the table: receives each loaded or flushed row. A null value deletes the row. */
   retain?(key: Buffer, value: Buffer | null): void;
 }
 
-/** Keeps the rows in memory, for replicas without a state store that are built to be compared. */
+/** Keeps the rows in memory, for replicas that have no state store and exist only to be compared. */
 export class InMemoryRows implements StoredRows {
   readonly #rows: SortedIndex<Buffer, Buffer> = createIndex((a, b) => Buffer.compare(a, b));
 

@@ -1,7 +1,7 @@
 /**
- * The logged switch to a newer release's apply behaviour. A leader proposes a run with a new version of entries only
- * when all members support that version. The first such run switches the group permanently, at the same index on every
- * replica. Earlier entries keep the meaning that the previous release gave them.
+ * Tracks which release's behaviour a Raft group uses to apply entries. A leader proposes an entry batch with a new
+ * format version only when all members support it. The first such batch switches the group permanently, at the same
+ * index on every replica. Earlier entries keep the meaning that the previous release gave them.
  */
 import { numberKey } from './keys.js';
 import type { LogPosition } from './machine.js';
@@ -9,15 +9,15 @@ import { numberRow } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
-/** The apply behaviour of releases up to 0.2.0, which is active until the first switch. */
+/** The state machine behaviour of releases up to 0.2.0, which is active until a Raft group switches. */
 export const RULES_V3 = 3;
-/** The apply behaviour of release 0.3.0. */
+/** The state machine behaviour of release 0.3.0. */
 export const RULES_V4 = 4;
 
 const ROW_KEY = 0;
 
 export class Rules {
-  /** The version of entries whose apply behaviour is active. */
+  /** The log entry format version whose state machine behaviour is active. */
   version = RULES_V3;
   readonly #table: Table<number, number>;
 
@@ -29,7 +29,7 @@ export class Rules {
     this.version = this.#table.get(ROW_KEY) ?? RULES_V3;
   }
 
-  /** Switches if the entry's run has a newer version. Returns the version that applies to the entry. */
+  /** Switches to the version of the entry's batch if that is newer. Returns the version that applies to the entry. */
   advance({ version = RULES_V3 }: LogPosition): number {
     if (version > this.version) {
       this.version = version;

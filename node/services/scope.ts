@@ -1,11 +1,10 @@
-/** The names that a listing may return: those that match one of a user's permission patterns. */
+/** Restricts a listing to the names that match one of a user's permission patterns. */
 import { compileGlob, literalPrefixOf, matchesGlob } from './glob.js';
 import { compareStrings } from './keys.js';
 
-/** Adjacent names that can match `patterns`. */
+/** A contiguous range of sorted names that can match `patterns`. */
 interface NameRange {
   readonly prefix: string;
-  /** True if only `prefix` itself can match. */
   readonly isExact: boolean;
   readonly patterns: string[];
 }
@@ -25,8 +24,8 @@ export class ListingScope {
   }
 
   /**
-   * The rows in scope whose names begin with `prefix` and sort after `after`, in order. Seeks to the literal prefix of
-   * each pattern, so names outside of those prefixes cost nothing. `scan` returns all rows from a name on, in order.
+   * Yields the rows in scope whose names start with `prefix` and sort after `after`, in order. Seeks to the literal
+   * prefix of each pattern, so other names cost nothing. `scan` must return all rows from a given name on, in order.
    */
   *rows<Row extends readonly [string, unknown]>(
     scan: (from: string) => Iterable<Row>,
@@ -43,7 +42,7 @@ export class ListingScope {
     }
   }
 
-  /** Disjoint and in order. */
+  /** Returns disjoint name ranges in ascending order. */
   #rangesWithin(prefix: string): NameRange[] {
     const candidates = this.#patterns.flatMap((pattern): NameRange[] => {
       const literal = literalPrefixOf(pattern);

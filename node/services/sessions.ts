@@ -1,4 +1,4 @@
-/** The sessions of the cluster, kept by group `c`. Only entries open and end them. */
+/** The session service of the coordination group `c`. Only log entries open and end sessions. */
 
 import { encode } from '../../protocol/codec.js';
 import { text, tuple, u53 } from '../../protocol/fields.js';
@@ -25,14 +25,13 @@ import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 import { FALSE_VALUE, TRUE_VALUE, writeInteger } from './values.js';
 
-/** An open session. */
 export interface OpenSession {
-  /** Index of the entry that opened the session. */
+  /** Index of the log entry that opened the session. */
   readonly id: number;
-  /** The name that the client gave itself. */
+  /** The name that the client chose for itself. */
   readonly client: string;
   readonly ttl_ms: number;
-  /** Cluster time at which the session was opened, ms. */
+  /** Cluster time at which the session was opened, in ms. */
   readonly openedAt: number;
 }
 
@@ -47,30 +46,29 @@ export const SESSION_ROW: RowCodec<number, OpenSession> = {
 
 const { limits } = SESSION_SERVICE;
 
-/** The version of entries in which `session.close` lets a cache end by its TTL. */
+/** From this entry format version on, `session.close` lets a cache's session expire instead of ending it. */
 export const DEFERRED_CLOSE_SINCE = 2;
 
-/** The version of entries in which `session.open` records the user. */
+/** From this entry format version on, `session.open` records the session's user. */
 export const SESSION_USER_SINCE = 3;
 
 const USER_ROW = { ...plainRow(text(LIMITS.name_length_max)), since: 4 };
 
-/** Gives the present table of sessions, which a snapshot replaces. */
+/** Provides the current session service. Installing a snapshot replaces that service, so do not cache it. */
 export interface SessionsProvider {
   readonly sessions: SessionService;
 }
 
-/** The table of open sessions. Renewals make no entries: the leader counts TTLs, and proposes the end of expired sessions. */
+/** The open sessions. Keepalives are not logged: the leader tracks the TTLs and proposes `expire` entries. */
 export class SessionService implements Service<typeof SESSION_SERVICE> {
   readonly declaration = SESSION_SERVICE;
   readonly #table: Table<number, OpenSession>;
-  /** Closed caches and sessions of removed users, with the index of that entry. They can no longer be renewed. */
+  /** Sessions that can no longer be renewed (closed caches, removed users) -> index of the entry that marked them. */
   readonly #expiring: Table<number, number>;
-  /** Clients that only have the name of a node's cache, with the index of the entry that opened them. */
+  /** Sessions of ordinary clients that are named like a node's cache -> index of the entry that opened them. */
   readonly #cacheLookalikes: Table<number, number>;
-  /** The user of each session, where a login is needed: numbers of foreign sessions could be guessed. */
+  /** The user of each authenticated session. Ownership must be checked because session IDs can be guessed. */
   readonly #users: Table<number, string>;
-  /** Derived from `users`: the sessions of each user, ascending. */
   readonly #byUser = new Map<string, Set<number>>();
   readonly #sessions_max: number;
   readonly handlers: Handlers<typeof SESSION_SERVICE> = {
@@ -99,37 +97,36 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
     return this.#table.size;
   }
 
-  /** True while the session is open. */
   isOpen(id: number): boolean {
     return this.#table.get(id) !== undefined;
   }
 
-  /** The user who opened the session; '' when no login was needed. */
+  /** Returns the user who opened the session, or '' if no login was required. */
   userOf(id: number): string {
     return this.#users.get(id) ?? '';
   }
 
-  /** The open sessions of a user, ascending. */
+  /** Returns the IDs of a user's open sessions, in ascending order. */
   sessionsOf(user: string): number[] {
     return [...(this.#byUser.get(user) ?? [])];
   }
 
   /**
-   * Stops the renewal of a removed user's sessions. The leader ends them right after its revocation, which their
-   * clients would not be notified of if the sessions ended here (leader/session-expiry.ts).
+   * Stops the renewal of a removed user's sessions. The leader ends them right after it logs the revocation. If they
+   * ended here, their clients would not be notified of the revocation.
    */
   stopRenewals(user: string, at: Position): void {
     for (const id of this.sessionsOf(user)) if (!this.isExpiring(id)) this.#expiring.put(id, at.index);
   }
 
-  /** True when the session is no longer kept alive. */
+  /** True if the session can no longer be renewed. */
   isExpiring(id: number): boolean {
     return this.#expiring.get(id) !== undefined;
   }
 
   /**
-   * True when a living cache has to end by its TTL after `by` has closed it: it goes on answering hits until its own clock ends its session. A cache of the
-   * same name may end it at once, because it knows that the other one is gone.
+   * True if session `by` must let the cache session `id` expire instead of ending it, because a cache serves hits until
+   * its own lease runs out. A cache of the same name can end it immediately, as it knows that its predecessor is gone.
    */
   shouldDeferClose(id: number, by: number): boolean {
     const client = this.#table.get(id)?.client ?? '';
@@ -137,27 +134,26 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
     return isCache && id !== by && (this.#table.get(by)?.client !== client || this.#isCacheLookalike(by));
   }
 
-  /** Like `all`, with the node whose cache has the session; undefined for all other sessions. */
+  /** Yields each open session's ID, with the node whose cache owns the session, if any. */
   *allWithNodes(from = 0): IterableIterator<{ readonly id: number; readonly node: string | undefined }> {
     for (const { id } of this.all(from)) yield { id, node: this.nodeOf(id) };
   }
 
-  /** The node whose cache has that session; undefined when the session has ended, or belongs to no node's cache. */
+  /** Returns the node whose cache owns the session; undefined if the session has ended or is not a node's cache. */
   nodeOf(id: number): string | undefined {
     return this.#isCacheLookalike(id) ? undefined : nodeOfCache(this.#table.get(id)?.client ?? '');
   }
 
-  /** The open session with that id. */
   find(id: number): OpenSession | undefined {
     return this.#table.get(id);
   }
 
-  /** Open sessions, by id. */
+  /** Yields the open sessions in ascending order of ID. */
   *all(from = 0): IterableIterator<OpenSession> {
     for (const [, session] of this.#table.scan(from)) yield session;
   }
 
-  /** Ends sessions whose TTL is over. Some may have been closed since that was proposed. */
+  /** Ends the sessions whose TTL has passed. Some may have been closed since the entry was proposed. */
   applyInternalEntry(entry: InternalEntry, _at: Position, effects: Effects): boolean {
     if (entry.kind !== 'expire') return false;
     for (const id of entry.sessions) this.#end(id, effects);
@@ -179,7 +175,8 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
       return rejection('OVERLOADED', `session limit reached (${this.#sessions_max} per cluster): close unused clients`);
     }
     this.#table.put(at.index, { id: at.index, client, ttl_ms, openedAt: at.time });
-    // Caches of earlier releases do not name OF_CACHE.
+    // Node caches of earlier releases do not send `CACHE_SESSION_MARKER`, so this check starts once all nodes are
+    // upgraded.
     if (at.hasTimestamp && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
       this.#cacheLookalikes.put(at.index, at.index);
     const { principal = '' } = command;
@@ -199,7 +196,7 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
   }
 
   #close(id: number, by: number, at: Position, effects: Effects): boolean {
-    // The first release had no caches, and ended every session at once.
+    // The first release had no caches, and ended every closed session immediately.
     const canDefer = at.version === undefined || at.version >= DEFERRED_CLOSE_SINCE;
     if (!canDefer || !this.shouldDeferClose(id, by)) return this.#end(id, effects);
     if (!this.isExpiring(id)) this.#expiring.put(id, at.index);

@@ -1,9 +1,10 @@
 /**
- * A table in memory whose rows can be written as they were at one moment, the cut, while they go on changing.
+ * An in-memory table that can be checkpointed while its rows keep changing.
  *
- * Nothing is copied to begin a cut. Each row has a mark: the generation in which it last changed, and whether the state store has a version of it. A cut begins
- * the next generation, and writes the rows that changed in the one before. When such a row is about to change or to be deleted before it is written, it is
- * packed first, and written from there. A row that was added and deleted between two cuts never reached the state store, so nothing is written.
+ * Beginning a checkpoint copies nothing. Each row has a mark: the generation in which it last changed, and whether the
+ * state store has a version of it. A checkpoint starts the next generation, and writes the rows that changed in the
+ * previous one. If such a row is changed or deleted before it is written, its old value is encoded first
+ * (copy-on-write). A row that is added and deleted between two checkpoints is never written.
  */
 import { decode, encode, encodeBorrowed } from '../../protocol/codec.js';
 import { type Field, u53 } from '../../protocol/fields.js';
@@ -12,41 +13,34 @@ import type { KeyCodec } from './keys.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from './part.js';
 import { createIndex, type SortedIndex, type Table } from './table.js';
 
-/** The format of a table's values. */
 export interface RowCodec<K, V> {
-  /**
-   * Converts a value to a MessagePack value, without anything that the key says already. The result is encoded at once, so it may share memory with the value.
-   */
+  /** Returns a MessagePack value without the key's fields. It is encoded immediately, so it can share memory. */
   pack(value: V): unknown;
-  /** Converts it back. @throws when the packed value is invalid */
+  /** The inverse of `pack`. @throws if the packed value is invalid */
   unpack(packed: unknown, key: K): V;
-  /** What a digest compares of a value, if not all that `pack` returns: replicas may differ in the rest. */
+  /** Returns the part of a value that replicas must agree on, for digests. Default: the result of `pack`. */
   logical?(value: V): unknown;
-  /** The version of rows that introduced this table; default: the oldest. */
+  /** The row format version that introduced this table. Default: the oldest version. */
   readonly since?: number;
 }
 
-/** For values that are MessagePack values already. */
+/** Creates the codec for rows that are already MessagePack values. */
 export function plainRow<V>(field: Field<V>): RowCodec<unknown, V> {
   return { pack: (value) => value, unpack: (packed) => field.check(packed) };
 }
 
 export const numberRow: RowCodec<unknown, number> = plainRow(u53);
 
-/**
- * Limits the work of one call of `write`: the number of rows and blocks that it looks at. A row that is written counts for TOLD_COUNTS, because writing takes a
- * microsecond and looking ten nanoseconds.
- */
+/** Limits the rows and blocks that one `write` call scans. Writing a row (1 µs) costs more than scanning it (10 ns). */
 const SCANNED_ROWS_MAX = 50_000;
 const WRITTEN_ROW_COST = 50;
-/** The assumed size of a row before any was packed, bytes. */
 const ROW_BYTES_DEFAULT = 64;
 
-/** A mark is twice the generation, plus 1 when the state store has a version of the row, or will have one before the next cut. */
+/** A row's mark is twice its generation, plus this bit if the state store has the row or is about to get it. */
 const IN_STORE = 1;
 /** The mark of a row that has not changed since it was stored. */
 const CLEAN = IN_STORE;
-/** The value of `frozen` when no cut is running. All marks are at least 0. */
+/** The value of `checkpointMark` while no checkpoint is in progress. Real marks are never negative. */
 const NO_CHECKPOINT = -1;
 
 export class StoredTable<K, V> implements Table<K, V>, RowStore {
@@ -54,19 +48,19 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   readonly #keyCodec: KeyCodec<K>;
   readonly #rowCodec: RowCodec<K, V>;
   readonly #blocks: SortedBlocks<K, V>;
-  /** The least mark of rows that have changed in this generation. */
+  /** The lowest mark that a row can have if it changed in the current generation. */
   #currentMark = 2;
-  /** Number of rows that have changed in this generation, those in `gone` among them. */
+  /** Number of rows that changed in the current generation, including deleted rows. */
   #changedRows = 0;
-  /** Keys of rows that the state store has, and that were deleted since the last cut. */
+  /** Keys of rows that are in the state store and were deleted since the last checkpoint began. */
   #deletedKeys: SortedIndex<K, null>;
-  /** The least mark of the running cut's rows. Every row with such a mark is still to be written. */
+  /** The lowest mark of the current checkpoint's rows. Rows that still have such a mark are not written yet. */
   #checkpointMark = NO_CHECKPOINT;
-  /** Rows of the cut that have changed since, and are still to be written: the bytes of their old values, null for deleted rows. */
+  /** The encoded old values of unwritten checkpoint rows that have since changed; null for a deletion. */
   #preserved: SortedIndex<K, Buffer | null>;
-  /** Rows up to this key are written, except those in `apart`. */
+  /** The checkpoint has written all rows up to this key, except those in `preserved`. */
   #writtenUpTo: K | undefined;
-  /** Number and bytes of all rows that were packed so far. */
+  /** Number and total size of all rows encoded so far, to estimate the average row size. */
   #packedRows = 0;
   #packedBytes = 0;
 
@@ -188,7 +182,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     else this.#blocks.insert(decoded, unpacked, CLEAN);
   }
 
-  /** Called before a row changes. */
+  /** Must be called before a row changes. */
   #markChanged(block: RowBlock<K, V>, row: number): void {
     if ((block.marks[row] as number) >= this.#currentMark) return;
     const mark = this.#currentMark + this.#preserve(block, row);
@@ -197,7 +191,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     this.#changedRows++;
   }
 
-  /** Packs a row if the cut still has to write it. Returns IN_STORE when the state store has the row, or will have it by this cut; else 0. */
+  /** Saves a row's old value if the checkpoint still needs it. Returns `IN_STORE` if it is or will be stored, or 0. */
   #preserve(block: RowBlock<K, V>, row: number): number {
     const mark = block.marks[row] as number;
     if (!isInCheckpoint(this.#checkpointMark, mark)) return mark & IN_STORE;
@@ -205,7 +199,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     return IN_STORE;
   }
 
-  /** Writes the rows in `apart` before `to`; false when `out` was full first. */
+  /** Writes the rows in `preserved` whose keys sort before `to`. Returns false if `out` filled up first. */
   #writePreserved(out: RowSink, to?: K): boolean {
     for (let first = this.#preserved.first(); first !== undefined; first = this.#preserved.first()) {
       const [key, value] = first;
@@ -222,7 +216,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     return Buffer.from(this.#packBorrowed(value));
   }
 
-  /** Uses memory that the next call overwrites. */
+  /** The returned buffer is overwritten by the next call. */
   #packBorrowed(value: V): Buffer {
     const bytes = encodeBorrowed(this.#rowCodec.pack(value));
     this.#packedRows++;
@@ -231,7 +225,6 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   }
 }
 
-/** True for the mark of a row that belongs to the cut. */
 function isInCheckpoint(checkpointMark: number, mark: number | undefined): boolean {
   return mark === checkpointMark || mark === checkpointMark + IN_STORE;
 }

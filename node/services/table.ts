@@ -1,37 +1,31 @@
-/** Sorted tables in memory: services keep their state in them, and build indexes from it. */
+/** The sorted in-memory tables in which services keep their state, and the indexes that they derive from them. */
 import { SortedBlocks } from './blocks.js';
 import type { Compare } from './keys.js';
 
-/** A map that is sorted by key. Every call is synchronous. Values are returned as they are, not as copies. */
+/** A synchronous map that is sorted by key. Values are returned by reference, not copied. */
 export interface SortedIndex<K, V> {
-  /** Number of rows. */
   readonly size: number;
   get(key: K): V | undefined;
-  /** Adds a row, or replaces its value. */
   put(key: K, value: V): void;
-  /** Deletes a row; false when there was none. */
+  /** Returns false if the row did not exist. */
   delete(key: K): boolean;
-  /** The row with the least key. */
   first(): [K, V] | undefined;
-  /**
-   * Rows in ascending order, from `from` (included) up to `to` (excluded). The table may change meanwhile: the scan goes on behind the last key that it
-   * returned.
-   */
+  /** Yields rows from `from` (inclusive) to `to` (exclusive). After a change, it resumes after the last yielded key. */
   scan(from?: K, to?: K): IterableIterator<[K, V]>;
 }
 
 /**
- * State that outlives an entry: an index whose rows are written to a state store now and then, as they were at one moment. Call `touch` BEFORE a value is
- * changed in place; `put` and `delete` do it themselves. A value that was put may be changed freely within the same generation.
+ * Persistent state: a sorted map whose rows are checkpointed to the state store. Call `touch` BEFORE changing a value
+ * in place; `put` and `delete` do so themselves. After a `put`, the value can change freely in the same generation.
  */
 export interface Table<K, V> extends SortedIndex<K, V> {
-  /** Rises whenever a cut begins, from 1: within a generation, a row need be touched only once. */
+  /** Starts at 1 and increases when a checkpoint begins. A row needs only one `touch` per generation. */
   readonly generation: number;
-  /** The value of that row is about to change in place. Has no effect when there is no such row. */
+  /** Must be called before the row's value is changed in place. Does nothing if the row does not exist. */
   touch(key: K): void;
 }
 
-/** An empty index. It is never stored: use it only for what can be rebuilt from the rows of tables. */
+/** An index is never stored, so use it only for data that can be rebuilt from the rows of tables. */
 export function createIndex<K, V>(compare: Compare<K>): SortedIndex<K, V> {
   return new MemoryIndex(compare);
 }
@@ -71,7 +65,7 @@ class MemoryIndex<K, V> implements SortedIndex<K, V> {
   }
 }
 
-/** The first key element of the first row, such as the earliest deadline. Infinity if the index is empty. */
+/** Returns the first element of the lowest key, such as the earliest deadline, or Infinity if there are no rows. */
 export function earliest<K extends readonly [number, ...unknown[]]>(index: SortedIndex<K, unknown>): number {
   // Runs several times per log entry, so it avoids the iterators that destructuring would create.
   return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;

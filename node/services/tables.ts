@@ -1,4 +1,4 @@
-/** All tables of one group by name. They are its whole state: it can be compared, written as it was at one moment, and read back. */
+/** The registry of a Raft group's tables, which hold its whole state. Checkpoints, loads and fingerprints them. */
 import { createHash } from 'node:crypto';
 import { encode } from '../../protocol/codec.js';
 import { CheckpointView, keyPrefixOf } from './cut.js';
@@ -11,13 +11,12 @@ import type { SortedIndex, Table } from './table.js';
 
 export type TableFactory = <K, V>(key: KeyCodec<K>, row: RowCodec<K, V>) => Table<K, V> & RowStore;
 
-/** The formats of a table's keys and values. */
 export interface TableCodec {
   readonly key: KeyCodec<unknown>;
   readonly row: RowCodec<unknown, unknown>;
 }
 
-/** Thrown for a row that belongs to no table, or that its table cannot read. */
+/** Thrown for a stored row that belongs to no table, or that its table cannot decode. */
 export class BadRow extends Error {
   override readonly name = 'BadRow';
   readonly code = 'BAD_ROW';
@@ -27,11 +26,10 @@ export class BadRow extends Error {
   }
 }
 
-/** Separates the name of a part from the key of a row. */
 const NAME_SEPARATOR = 0;
-/** Rows of a paged table that a start may read one by one. */
+/** If a paged table has more rows than this, row counts are stored so that startup need not read every row. */
 const STARTUP_ROWS_MAX = 5000;
-/** Follows the name of a part behind its last row, because no key begins with it. */
+/** No key starts with this byte, so a table's prefix followed by it sorts after all rows of the table. */
 const END_OF_ROWS = Buffer.from([0xff]);
 
 export class Tables {
@@ -39,10 +37,9 @@ export class Tables {
   readonly #codecs = new Map<string, TableCodec>();
   readonly #createTable: TableFactory;
   readonly #storedRowsOf: (name: string) => StoredRows;
-  /** The cut that is not flushed yet. */
   #unflushedView: CheckpointView | undefined;
 
-  /** `below`: returns the rows that the state store has of a table. Default: there is no state store. */
+  /** `storedRowsOf` returns a table's rows in the state store. By default the rows are kept in memory. */
   constructor(
     createTable: TableFactory = (key, row) => new StoredTable(key, row),
     storedRowsOf: (name: string) => StoredRows = () => new InMemoryRows(),
@@ -51,7 +48,7 @@ export class Tables {
     this.#storedRowsOf = storedRowsOf;
   }
 
-  /** The table with that name. It is made by the first call; further calls return the same one. All tables have to be opened before any row is loaded. */
+  /** Returns the named table, and creates it on first use. All tables must be opened before any row is loaded. */
   open<K, V>(name: string, key: KeyCodec<K>, row: RowCodec<NoInfer<K>, V>): Table<K, V> {
     const existing = this.#stores.get(name);
     if (existing !== undefined) return existing as RowStore & Table<K, V>;
@@ -61,7 +58,7 @@ export class Tables {
     return table;
   }
 
-  /** Like `open`, for a table that may outgrow memory. Its values must never change in place. `derived`: see `Part`. */
+  /** Opens a table that can outgrow memory. Its values must never change in place. For `derived`, see `RowStore`. */
   openPaged<K, V>(
     name: string,
     key: KeyCodec<K>,
@@ -74,32 +71,31 @@ export class Tables {
     return table;
   }
 
-  /** Adds a store that writes its rows in a format of its own. A name must not have a zero character, and belongs to one part only. */
+  /** Registers a store that has its own row format. The name must be unique and contain no zero character. */
   add(name: string, store: RowStore): void {
     if (this.#stores.has(name) || name.includes('\0')) throw new Error(`duplicate or invalid table name ${name}`);
     this.#stores.set(name, store);
   }
 
-  /** The part with that name. `form` is undefined for a store with a row format of its own. */
+  /** `codec` is undefined for a store that has its own row format. */
   lookUp(name: string): { readonly store: RowStore | undefined; readonly codec: TableCodec | undefined } {
     return { store: this.#stores.get(name), codec: this.#codecs.get(name) };
   }
 
-  /** Bytes changed since the last cut, roughly. */
   get dirtyBytes(): number {
     let dirtyBytes = 0;
     for (const store of this.#stores.values()) dirtyBytes += store.dirtyBytes;
     return dirtyBytes;
   }
 
-  /** The oldest version of rows in which the present rows can be stored. */
+  /** The oldest row format version that can represent the current rows. */
   get version(): number {
     let version: number = ROWS_VERSION.oldest;
     for (const store of this.#stores.values()) version = Math.max(version, store.version);
     return version;
   }
 
-  /** Begins a cut: the rows that have changed since the last one, as they are now. They are written bit by bit. The last cut has to be flushed before. */
+  /** Captures the rows that changed since the previous checkpoint, which must already be flushed. */
   beginCheckpoint(): CheckpointView {
     if (this.#unflushedView !== undefined)
       throw new Error('a checkpoint view began before the previous one was flushed');
@@ -111,8 +107,8 @@ export class Tables {
   }
 
   /**
-   * All members understand rows that say how many others there are: from the next cut on these are written, where a start would take long without them, or the
-   * release before cannot read the rows anyway. Else it can, and one can go back to it.
+   * Called once all members can read stored row counts. Later checkpoints write them if startup would be slow without
+   * them, or if the previous release cannot read the rows anyway. Otherwise a downgrade stays possible.
    */
   enableRowCounts(): void {
     const stores = [...this.#stores.values()];
@@ -121,8 +117,8 @@ export class Tables {
   }
 
   /**
-   * Loads a row of the state store into its part, before anything is applied. The part may keep both buffers. Returns the key behind which to go on reading,
-   * when rows can be skipped.
+   * Loads a stored row before any entry is applied. The table can keep both buffers. If the table's remaining rows can
+   * be skipped, returns the key after which to continue reading.
    * @throws BadRow
    */
   loadRow(key: Buffer, value: Buffer): Buffer | undefined {
@@ -138,7 +134,7 @@ export class Tables {
     }
   }
 
-  /** Every row in the form of the state store, ascending by the bytes of the key. */
+  /** Yields every non-derived row as the state store would hold it, in ascending order of the encoded keys. */
   *rows(): IterableIterator<[Buffer, Buffer]> {
     for (const [name, store] of this.#sortedStores()) {
       if (store.isDerived === true) continue;
@@ -147,7 +143,7 @@ export class Tables {
     }
   }
 
-  /** A hash of every row, ordered by names and keys. It is the same for the same state, whatever its history. */
+  /** Hashes all rows in order of table name and key. Equal states have equal hashes, whatever their history. */
   fingerprint(): string {
     const hash = createHash('sha256');
     for (const [name, store] of this.#sortedStores()) {

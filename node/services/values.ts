@@ -8,12 +8,12 @@ const reader = new MsgpackReader('the argument');
 const readBytesItem = (): [Buffer] => [reader.view(Number.POSITIVE_INFINITY)];
 const readIntegerItem = (): [number] => [reader.u32()];
 
-/** The MessagePack of null, true and false. Shared: never write to these buffers. */
+/** The MessagePack encodings of null, true and false. These buffers are shared, so never modify them. */
 export const NULL_VALUE = encode(null);
 export const TRUE_VALUE = encode(true);
 export const FALSE_VALUE = encode(false);
 
-/** The argument of an operation, or undefined when the body is anything else. */
+/** Decodes an operation's argument. Returns undefined if the body is not a valid argument. */
 export function readArgument<N extends OperationName>(name: N, body: Buffer): ArgumentOf<N> | undefined {
   try {
     return OPERATIONS[name].argument.check(decode(body)) as ArgumentOf<N>;
@@ -22,31 +22,29 @@ export function readArgument<N extends OperationName>(name: N, body: Buffer): Ar
   }
 }
 
-/** The argument in a body that holds exactly [bin]. The bytes are a slice of the body. Undefined for anything else. */
+/** Decodes a body that is exactly [bin], or returns undefined. The result shares memory with the body. */
 export function readBytes(body: Buffer): [Buffer] | undefined {
   return reader.tryReadArray(body, 1, readBytesItem);
 }
 
-/** The argument in a body that holds exactly [u32]. Undefined for anything else. */
+/** Decodes a body that is exactly [u32], or returns undefined. */
 export function readInteger(body: Buffer): [number] | undefined {
   return reader.tryReadArray(body, 1, readIntegerItem);
 }
 
-/** The MessagePack of an integer of 0 to 2^53 - 1. */
 export function writeInteger(value: number): Buffer {
   return new MsgpackWriter(Buffer.allocUnsafe(uintSize(value))).uint(value).view();
 }
 
-/** The MessagePack of [integer, bin]: a message of a queue. */
+/** Encodes a queue message as the MessagePack array [id, body]. */
 export function writeMessage(id: number, body: Buffer): Buffer {
   const out = new MsgpackWriter(Buffer.allocUnsafe(1 + uintSize(id) + bytesSize(body)));
   return out.array(2).uint(id).bytes(body).view();
 }
 
-/** A message as a worker gets it. */
 export type DeliveryTuple = readonly [id: number, body: Buffer, delivery: number, failures: number];
 
-/** The MessagePack of a list of at most 65,535 deliveries. */
+/** Encodes a list of at most 65,535 deliveries as MessagePack. */
 export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
   let size = list.length < 16 ? 1 : 3;
   for (const [id, body, delivery, failures] of list)

@@ -1,19 +1,18 @@
-/** Commands that wait for a queue or a semaphore, in a line for each name. First come, first served; each gives up at its own deadline in cluster time. */
+/** FIFO wait queues of commands, one per queue or semaphore name. Each command has a deadline in cluster time. */
 import { addCount } from '../../protocol/maps.js';
 import { comparePairs, type TupleKey, tupleKey } from './keys.js';
 import type { RowCodec } from './stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from './table.js';
 import type { Tables } from './tables.js';
 
-/** A command in a line. */
 export interface Waiter {
-  /** The name of the queue or semaphore. */
+  /** The name of the queue or semaphore that the command waits for. */
   readonly name: string;
-  /** The index of the command's entry, and so of no other waiter in any line. */
+  /** Index of the command's log entry, which is unique across all wait queues. */
   readonly logIndex: number;
   readonly session: number;
   readonly lane: number;
-  /** Cluster time until which it waits, ms. */
+  /** Cluster time at which the wait times out, in ms. */
   readonly deadline: number;
 }
 
@@ -22,55 +21,47 @@ type Pair = readonly [number, number];
 const WAITER_KEY = tupleKey('string', 'number');
 type WaiterKey = TupleKey<readonly ['string', 'number']>;
 
-/** The format of waiters in a table. The key has their name and place. */
+/** The row codec of a wait queue table. The waiter's name and log index are in the key. */
 export type WaiterCodec<W> = RowCodec<WaiterKey, W>;
 
-/** The lines of all names. */
 export class WaitQueues<W extends Waiter = Waiter> {
-  /** All lines, one after the other. */
+  /** All wait queues, ordered by name and then by arrival. */
   readonly #table: Table<WaiterKey, W>;
-  /** Made from the lines: waiters by (deadline, place) and by (session, lane), and the length of each line. */
+  /** Derived from the table: waiters by (deadline, log index) and by (session, sequence number), and queue lengths. */
   readonly #byDeadline: SortedIndex<Pair, W> = createIndex(comparePairs);
   readonly #byCommand: SortedIndex<Pair, W> = createIndex(comparePairs);
   readonly #lengths = new Map<string, number>();
 
-  /** `table`: the name of its table. */
   constructor(tables: Tables, tableName: string, row: WaiterCodec<W>) {
     this.#table = tables.open(tableName, WAITER_KEY, row);
   }
 
-  /** Rebuilds the indexes after the lines were read back. */
   onRestored(): void {
     for (const waiter of this.all()) this.#addToIndexes(waiter);
   }
 
-  /** Number of commands in all lines. */
   get size(): number {
     return this.#table.size;
   }
 
-  /** Number of commands in the line of that name. */
   lengthOf(name: string): number {
     return this.#lengths.get(name) ?? 0;
   }
 
-  /** Names that have a line, in any order. */
+  /** Returns the names that have waiters, in no particular order. */
   names(): IterableIterator<string> {
     return this.#lengths.keys();
   }
 
-  /** Number of names that have a line. */
   get nameCount(): number {
     return this.#lengths.size;
   }
 
-  /** Puts a waiter at the end of its line. */
   add(waiter: W): void {
     this.#table.put([waiter.name, waiter.logIndex], waiter);
     this.#addToIndexes(waiter);
   }
 
-  /** Takes a waiter out of its line. */
   remove({ name, logIndex, session, lane, deadline }: W): void {
     this.#table.delete([name, logIndex]);
     this.#byDeadline.delete([deadline, logIndex]);
@@ -78,31 +69,30 @@ export class WaitQueues<W extends Waiter = Waiter> {
     addCount(this.#lengths, name, -1);
   }
 
-  /** Removes a command and returns it; undefined when it is in no line. */
+  /** Removes and returns a command's waiter. Returns undefined if the command is not waiting. */
   cancel(session: number, lane: number): W | undefined {
     return this.#take(this.#byCommand.get([session, lane]));
   }
 
-  /** Removes all commands of a session, and returns them. */
   removeSession(session: number): W[] {
     const waiters = [...this.ofSession(session)];
     for (const waiter of waiters) this.remove(waiter);
     return waiters;
   }
 
-  /** Takes out and returns the waiter with the earliest deadline, if that is `time` or before. */
+  /** Removes and returns the waiter with the earliest deadline, if that deadline is at or before `time`. */
   shiftExpired(time: number): W | undefined {
     if (this.deadline() > time) return undefined;
     const [, waiter] = this.#byDeadline.first() ?? [];
     return this.#take(waiter);
   }
 
-  /** The earliest deadline in all lines, or Infinity. */
+  /** Returns the earliest deadline of any waiter, or Infinity. */
   deadline(): number {
     return earliest(this.#byDeadline);
   }
 
-  /** The line of that name, in order. It may change during the loop. */
+  /** Yields the waiters for a name in arrival order. The wait queue can change during the loop. */
   *waitersFor(name: string): IterableIterator<W> {
     for (const [[rowName], waiter] of this.#table.scan([name, 0])) {
       if (rowName !== name) return;
@@ -110,18 +100,15 @@ export class WaitQueues<W extends Waiter = Waiter> {
     }
   }
 
-  /** The commands of all lines. */
   *all(): IterableIterator<W> {
     for (const [, waiter] of this.#table.scan()) yield waiter;
   }
 
-  /** The first command in the line of that name. */
   first(name: string): W | undefined {
     for (const waiter of this.waitersFor(name)) return waiter;
     return undefined;
   }
 
-  /** The commands of a session in all lines. */
   *ofSession(session: number): IterableIterator<W> {
     for (const [, waiter] of this.#byCommand.scan([session, 0], [session + 1, 0])) yield waiter;
   }

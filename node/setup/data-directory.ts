@@ -1,4 +1,4 @@
-/** The data directory as setup and reset see it. It can be a mount point that also holds files of others. */
+/** Checks and clears the data directory for setup and reset. It can be a mount point that also holds other files. */
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDirectoryLocked } from '../../protocol/folder-lock.js';
@@ -9,9 +9,9 @@ import { type Identity, identityPath, readIdentity } from '../storage/identity.j
 import { realFileSystem } from '../world/real-files.js';
 import type { FileOwner } from './files.js';
 
-/** Directories with a node's state, including those that it has quarantined. */
+/** Matches the directories that hold a node's state, including quarantined ones. */
 const STATE_DIRECTORIES = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
-/** The other entries that a node creates. */
+/** Matches all other names that a node creates in its data directory. */
 const OTHER_NODE_FILES =
   /^(identity\.json(\.tmp|\.deleted)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
 const LOST_AND_FOUND = 'lost+found';
@@ -27,8 +27,8 @@ export async function checkStopped(data: string): Promise<void> {
 }
 
 /**
- * Checks a directory that has no identity. It can hold what a node leaves before it has any data.
- * @throws ConcordError USAGE if the node would take over files of others
+ * Checks a directory that has no identity file. It can hold the files that a node creates before it has any data.
+ * @throws ConcordError USAGE if the node would take over unrelated files
  */
 export function checkUnused(data: string): void {
   if (!existsSync(data)) return;
@@ -41,7 +41,7 @@ export function checkUnused(data: string): void {
     throw usageError(`${data} already contains ${conflict}: name a new or empty directory with --data`);
 }
 
-/** Gives the directory and the node's files in it to `owner`. */
+/** Makes `owner` the owner of the data directory and of the node's files in it. */
 export function chownData(data: string, { uid, gid }: FileOwner): void {
   const chownAll = (path: string, isDirectory: boolean) => {
     lchownSync(path, uid, gid);
@@ -49,7 +49,7 @@ export function chownData(data: string, { uid, gid }: FileOwner): void {
     for (const entry of readdirSync(path, { withFileTypes: true }))
       chownAll(join(path, entry.name), entry.isDirectory());
   };
-  // The dot follows a symbolic link to the directory itself.
+  // The trailing dot makes `lchownSync` follow a symbolic link to the directory itself.
   lchownSync(`${data}/.`, uid, gid);
   for (const entry of listNodeEntries(data)) chownAll(join(data, entry.name), entry.isDirectory());
 }
@@ -66,10 +66,10 @@ export function isNodeDirectory(data: string, isClaimed: boolean): boolean {
   return names.every((name) => isClaimed && (STATE_DIRECTORIES.test(name) || OTHER_NODE_FILES.test(name)));
 }
 
-/** Deletes the node's files, and no others, from a directory that setup has claimed or that `isNodeDirectory` accepts. */
+/** Deletes only the node's files. Setup must have claimed the directory, or `isNodeDirectory` must accept it. */
 export function clearData(data: string): void {
   if (!existsSync(data) || !isNodeDirectory(data, true)) return;
-  // Without its identity, a half-deleted directory can no longer start as a member. The renamed file goes last, so that
+  // Rename the identity file first, so that a half-deleted directory cannot start as a member. Delete it last, so that
   // the next reset still recognizes the directory.
   const deleted = deletedIdentityPath(data);
   if (existsSync(identityPath(data))) renameSync(identityPath(data), deleted);
@@ -83,7 +83,7 @@ function deletedIdentityPath(data: string): string {
   return `${identityPath(data)}.deleted`;
 }
 
-/** Also true for an identity that is corrupt or of another release, but not for another program's identity.json. */
+/** Also true for an identity file that is corrupt or from another release, but not for another program's file. */
 function isIdentityFile(path: string): boolean {
   return existsSync(path) && /"incarnation":.*"founders":/s.test(readFileSync(path, 'latin1'));
 }

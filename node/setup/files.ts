@@ -1,4 +1,4 @@
-/** What `concord-node setup` leaves on a machine: certificate, key and settings. */
+/** The files that `concord-node setup` writes: the certificate, its private key and the settings. */
 import { chownSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { stringify } from 'yaml';
@@ -9,21 +9,20 @@ import type { PemFiles } from '../../protocol/tls/credentials.js';
 import { SETUP_HEADER } from '../startup/founding.js';
 
 /**
- * The folder of certificate and key. It belongs to the node, which replaces them when they are renewed. It is none of the data, which people copy and move, and
- * the settings are not in it: a node can change neither what it is told nor what runs as root.
+ * The node owns this directory, so that it can replace a renewed certificate. It is outside the data directory, which
+ * users copy and move. It excludes the settings, so that a node cannot change its configuration or what runs as root.
  */
 export const CERTIFICATE_DIRECTORY = join(dirname(NODE_CONFIG_FILE), 'certificates');
 
-/** Settings, by their names in the configuration file. */
+/** Settings, keyed by their names in the configuration file. */
 export type NodeSettings = Readonly<Record<string, unknown>>;
 
-/** The user and group ids of a system user. */
 export interface FileOwner {
   readonly uid: number;
   readonly gid: number;
 }
 
-/** Writes certificate, key and settings. Only `owner` may read the key. The settings are written last: if they exist, the node can start. */
+/** Only `owner` can read the private key. The settings are written last, so if they exist, the node can start. */
 export function writeNodeFiles(files: PemFiles, settings: NodeSettings, owner: FileOwner): void {
   mkdirSync(CERTIFICATE_DIRECTORY, { recursive: true });
   const paths = pemPathsIn(CERTIFICATE_DIRECTORY);
@@ -33,17 +32,15 @@ export function writeNodeFiles(files: PemFiles, settings: NodeSettings, owner: F
   replaceFile(NODE_CONFIG_FILE, formatConfigFile({ ...settings, ...paths }));
 }
 
-/** The text of the configuration file. */
 export function formatConfigFile(settings: NodeSettings): string {
   return `${SETUP_HEADER} All settings: concord-node --help\n${stringify({ version: 1, ...settings })}`;
 }
 
-/** True when this machine was set up before. */
 export function isSetUp(): boolean {
   return existsSync(NODE_CONFIG_FILE);
 }
 
-/** False if the settings were written by hand. */
+/** False if the settings file was written by hand. */
 export function isWrittenBySetup(): boolean {
   return readFileSync(NODE_CONFIG_FILE, 'utf8').startsWith(SETUP_HEADER);
 }

@@ -17,7 +17,7 @@ import type { SetupPlan } from './plan.js';
 import { type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
 import { createServiceUser, hasSystemd, nearestExistingPath, SERVICE_USER, UNIT_FILE } from './service.js';
 
-/** `from`: the backup to restore, or `-` for standard input. @throws ConcordError */
+/** `from` is the backup file to restore, or `-` for standard input. @throws ConcordError */
 export async function install({ config, settings, certificate }: SetupPlan, from: string | undefined): Promise<void> {
   const { data } = config;
   const isFirst = 'peers' in settings;
@@ -40,7 +40,7 @@ export async function install({ config, settings, certificate }: SetupPlan, from
   };
   try {
     writeSetupRecord(record);
-    // The service user must be able to pass through the parents. A recursive mkdir would never return in /proc.
+    // The service user must be able to traverse the parent directories. A recursive mkdir would never return in /proc.
     for (const path of [...record.directories].reverse()) mkdirSync(path, { mode: path === data ? 0o700 : 0o755 });
     if (from !== undefined) await restore(config, from);
     else if (isFirst && stored === null) await createIdentity(config);
@@ -54,13 +54,13 @@ export async function install({ config, settings, certificate }: SetupPlan, from
   }
 }
 
-/** A single node can get a new certificate. A node with fellow members would be locked out by it. */
+/** Only a cluster's sole node can get a new certificate. Other members would reject a node with a new certificate. */
 function isSoleMember({ node, cluster, members, firstMembers }: Identity, config: NodeConfig): boolean {
   const isSame = node === config.id && clusterName(cluster) === config.cluster;
   return isSame && Object.keys(members).length === 0 && firstMembers.every((id) => id === node);
 }
 
-/** The settings forbid a start with an empty directory, so this identity is the node's only licence to bootstrap. */
+/** The settings forbid a start with an empty directory, so only this identity file allows the node to bootstrap. */
 async function createIdentity(config: NodeConfig): Promise<void> {
   const env = createRealEnvironment();
   const identity = await fromCallback<LoadedIdentity | null>((done) => loadIdentity(env, config, done));

@@ -1,4 +1,4 @@
-/** Makes the person who calls `concord-node setup` an operator: writes a secret and the cluster's address into that person's configuration. */
+/** Makes the user who runs `concord-node setup` an operator, by storing a secret and the cluster's address for them. */
 import { spawnSync } from 'node:child_process';
 import { chownSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +10,6 @@ import { usageError } from '../startup/own-identity.js';
 
 const USER_NAME_LENGTH_MAX = 64;
 
-/** A user of this machine. */
 export interface SystemUser {
   readonly name: string;
   readonly uid: number;
@@ -18,7 +17,7 @@ export interface SystemUser {
   readonly home: string;
 }
 
-/** The person who called, also behind sudo. */
+/** Returns the user who ran the command, even through sudo. */
 export function invokingUser(): SystemUser {
   return requireUser(process.env['SUDO_USER'] || 'root');
 }
@@ -47,7 +46,7 @@ export function checkOperator({ name, home }: SystemUser): void {
     throw usageError(`setup adds the cluster to ${clusters}, which is not a valid YAML map: repair it`);
 }
 
-/** Deletes the secret that setup stored for this node, and its entry in `clusters.yaml`. Any other secret stays. */
+/** Deletes the secret that setup stored for this node, and its entry in `clusters.yaml`. Other secrets are kept. */
 export function removeOperatorSecret(user: SystemUser, node: { readonly id: string; readonly cluster: string }): void {
   const directory = join(user.home, '.config', 'concord');
   const [secret, clusters] = [join(directory, `${node.cluster}.secret`), join(directory, 'clusters.yaml')];
@@ -67,17 +66,17 @@ function operatorName({ name }: SystemUser, id: string): string {
   return `${name.replace(/[^A-Za-z0-9_.-]|^[^A-Za-z]/g, 'x').slice(0, USER_NAME_LENGTH_MAX - id.length - 1)}-${id}`;
 }
 
-/** Makes the caller an operator on this machine. Returns the name of the cluster for `--connect`. */
+/** Creates the operator and stores their secret on this machine. Returns the cluster's name for `--connect`. */
 export async function createOperator(
   cluster: Cluster,
   tlsIdentity: Pick<Secret, 'tls_name' | 'authorityId'>,
   user: SystemUser,
   node: { readonly id: string; readonly cluster: string; readonly address: string },
 ): Promise<string> {
-  // Each machine has a secret of its own, so that a lost machine can be locked out alone.
+  // Each machine gets its own secret, so that the secret of a lost machine can be revoked separately.
   const secret = generateSecret(operatorName(user, node.id), tlsIdentity);
   await cluster.command('user.set', [secret.user, [['operate', '', '']], 0, null, 0]);
-  // A repeated setup replaces the secret of the interrupted one.
+  // A repeated setup replaces the secret that the interrupted setup created.
   await addSecret(cluster, secret, true);
   const directory = join(user.home, '.config', 'concord');
   for (const path of [join(user.home, '.config'), directory])
@@ -98,7 +97,7 @@ export async function createOperator(
   return node.cluster;
 }
 
-/** Adds a cluster to the text of a `clusters.yaml`. Other clusters and comments stay as they are. */
+/** Adds a cluster to the text of a `clusters.yaml`, and preserves other clusters and comments. */
 export function withCluster(text: string, name: string, address: string): string {
   const document = parseDocument(text);
   document.set(name, { nodes: [address], secret_file: `${name}.secret` });

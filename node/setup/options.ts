@@ -1,11 +1,11 @@
-/** The command line of `concord-node setup`. */
+/** Parses the command line of `concord-node setup`. */
 import { Command } from 'commander';
 import { usageError } from '../startup/own-identity.js';
 
 export const DEFAULT_PORT = 7101;
 export const DEFAULT_DATA = '/var/lib/concord';
 
-/** The options that become settings of the same name. */
+/** The setup options that become node settings of the same name. */
 export const SETTING_OPTIONS = ['id', 'cluster', 'listen', 'advertise', 'http', 'zone', 'replicas', 'data'] as const;
 
 export type SetupOptions = { readonly [Name in (typeof SETTING_OPTIONS)[number] | 'from']?: string } & {
@@ -33,7 +33,7 @@ export function parseSetupOptions(args: readonly string[]): SetupOptions {
   return parseCommand<SetupOptions>(command, args);
 }
 
-/** `--help` ends the process. @throws ConcordError USAGE */
+/** Exits the process on `--help`. @throws ConcordError USAGE */
 export function parseCommand<Options extends object>(command: Command, args: readonly string[]): Options {
   command.configureOutput({ writeErr: () => {} }).exitOverride((error) => {
     if (error.exitCode === 0) process.exit(0);
@@ -42,7 +42,6 @@ export function parseCommand<Options extends object>(command: Command, args: rea
   return command.parse([...args], { from: 'user' }).opts() as Options;
 }
 
-/** The options that become settings, as flags of a node. */
 export function toNodeFlags(options: SetupOptions): string[] {
   return SETTING_OPTIONS.flatMap((name) => (options[name] === undefined ? [] : [`--${name}=${options[name]}`]));
 }

@@ -21,7 +21,7 @@ import { DEFAULT_DATA, DEFAULT_PORT, type SetupOptions, toNodeFlags } from './op
 
 const JOIN_TIMEOUT_MS = 20_000;
 const CONNECT_TIMEOUT_MS = 5000;
-/** The name of a cluster is also the DNS name in its certificate, and part of every secret. */
+/** A cluster's name is restricted because it is also the DNS name in its certificate, and part of every secret. */
 const CLUSTER_NAME = /^[\w-]+(\.[\w-]+)*$/;
 const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 const INVITATION_EXPIRED_MESSAGE =
@@ -34,7 +34,7 @@ export interface SetupPlan {
   readonly certificate: PemFiles;
 }
 
-/** Plans the first node of a new cluster. @throws ConcordError */
+/** @throws ConcordError */
 export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
   const { cluster } = validateOptions(options);
   if (options.from !== undefined && options.replicas !== undefined)
@@ -54,7 +54,7 @@ export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
   return { config, settings, certificate };
 }
 
-/** Plans a node that joins. A member sends the certificate, and checks that it can reach this machine. */
+/** Plans a node that joins a cluster. A member sends the certificate, and checks that it can reach this machine. */
 export async function planJoiningNode(invitation: string, options: SetupOptions): Promise<SetupPlan> {
   if (options.from !== undefined)
     throw usageError('a backup starts a new cluster: omit either --from or the invitation');
@@ -82,7 +82,7 @@ export async function planJoiningNode(invitation: string, options: SetupOptions)
   return { config, settings, certificate: grant };
 }
 
-/** Applies the checks of a node's start to the options. Placeholders stand in for what is not known yet. */
+/** Applies a node's startup checks to the options. Placeholders replace the values that are not known yet. */
 export function validateOptions(options: SetupOptions): NodeConfig {
   const listen = options.listen ?? `0.0.0.0:${DEFAULT_PORT}`;
   for (const name of ['listen', 'advertise', 'http'] as const) {
@@ -121,20 +121,20 @@ export function chooseAddress(listen: string | undefined, hosts: readonly string
   );
 }
 
-/** The address to listen on, in the IP version of `advertise`. `::` accepts both versions. */
+/** Returns the wildcard listen address for the IP version of `advertise`. `::` accepts both versions. */
 async function wildcardFor(advertise: string): Promise<string> {
   const { host } = parseAddress(advertise);
   const found = await lookup(host, { all: true }).catch(() => []);
   return formatAddress(found.some(({ family }) => family === 6) ? '::' : '0.0.0.0', DEFAULT_PORT);
 }
 
-/** Holds the HTTP port during `task`, so that a clash with `listen` shows too. */
+/** Keeps the HTTP port open during `task`, so that a conflict with the `listen` port is detected too. */
 async function withHttpPort({ http }: NodeConfig, task: () => Promise<void>): Promise<void> {
   const server = http === '' ? null : await openPort(http, '--http');
   await task().finally(() => server?.close());
 }
 
-/** Checks that the port is free, and that the advertised address leads to it. */
+/** Checks that the listen port is free, and that the advertised address reaches it. */
 async function checkAdvertisedAddress({ listen, advertise }: NodeConfig): Promise<void> {
   const server = await openPort(listen, '--listen');
   const socket = net.connect(parseAddress(advertise));
@@ -170,7 +170,7 @@ function listenWithTls(network: TlsNetwork, address: string): Promise<() => void
   });
 }
 
-/** The address of this machine from which it reaches another one. */
+/** Returns the local address from which this machine connects to `address`. */
 async function findLocalHost(address: string): Promise<string> {
   const socket = net.connect(parseAddress(address));
   await once(socket, 'connect');

@@ -1,6 +1,6 @@
 /**
  * Records what `concord-node setup` creates, before it creates it. A later run can then finish or undo an interrupted
- * one, and `reset` leaves alone what was there before. Machines that release 0.2.0 set up have no record.
+ * setup, and `reset` preserves what was there before. Machines that release 0.2.0 set up have no record.
  */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -15,9 +15,9 @@ const RECORD_FILE = join(dirname(NODE_CONFIG_FILE), 'setup.json');
 
 export interface SetupRecord {
   readonly isFinished: boolean;
-  /** The data directory, or null if it held a node before setup. */
+  /** The data directory, or null if it already held a node before setup. */
   readonly data: string | null;
-  /** The directories that setup created, each before its parent. */
+  /** The directories that setup created, each listed before its parent. */
   readonly directories: readonly string[];
   readonly createsUser: boolean;
 }
@@ -31,7 +31,7 @@ export function writeSetupRecord(record: SetupRecord): void {
   replaceFile(RECORD_FILE, `${JSON.stringify(record, null, 2)}\n`);
 }
 
-/** Removes the node from this machine. It can be repeated after an interruption, because the record goes last. */
+/** Removes the node from this machine. It can be repeated after an interruption, as the record is deleted last. */
 export async function undoSetup({ data, directories, createsUser }: Omit<SetupRecord, 'isFinished'>): Promise<void> {
   removeService();
   if (data !== null) {
@@ -41,7 +41,7 @@ export async function undoSetup({ data, directories, createsUser }: Omit<SetupRe
   const addresses = [MEMBER_ADDRESSES_FILE, `${MEMBER_ADDRESSES_FILE}.draft`];
   for (const path of [...Object.values(pemPathsIn(CERTIFICATE_DIRECTORY)), ...addresses]) rmSync(path, { force: true });
   for (const directory of directories) removeIfEmpty(directory);
-  // Files that remain must not pass to whichever user gets the same uid next.
+  // Keep the user while its files remain, because the next user with the same uid would own them.
   if (createsUser && data !== null && !existsSync(data)) removeServiceUser();
   for (const path of [NODE_CONFIG_FILE, RECORD_FILE])
     for (const file of [`${path}.tmp`, path]) rmSync(file, { force: true });
@@ -52,6 +52,6 @@ function removeIfEmpty(directory: string): void {
   try {
     rmdirSync(directory);
   } catch {
-    // It is gone already, holds files of others, or is a mount point.
+    // The directory is already gone, holds unrelated files, or is a mount point.
   }
 }

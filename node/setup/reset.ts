@@ -38,7 +38,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
     throw usageError(
       `${NODE_CONFIG_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`,
     );
-  // The operator may have moved the data since setup, so the settings count, not the record.
+  // The operator may have moved the data since setup, so the settings take precedence over the setup record.
   const config = isSetUp() ? readSettings() : null;
   const configuredData = config?.data ?? record?.data ?? null;
   const data =
@@ -70,7 +70,7 @@ function readSettings(): NodeConfig {
   }
 }
 
-/** Returns a warning for the confirmation, or ''. @throws ConcordError USAGE if the cluster may need this node's data */
+/** Returns a warning for the confirmation prompt, or ''. @throws ConcordError USAGE if the cluster may need the data */
 async function checkRemoved(config: NodeConfig): Promise<string> {
   const { id, data } = config;
   const identity = await readStoredIdentity(data).catch((error: Error) => {

@@ -1,4 +1,4 @@
-/** The systemd service of a node, and the system user that runs it. */
+/** Manages a node's systemd service, and the system user that runs it. */
 import { spawnSync } from 'node:child_process';
 import { existsSync, realpathSync, rmSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
@@ -14,7 +14,7 @@ import { renderUnit } from './unit.js';
 export const SERVICE_NAME = 'concord-node';
 export const SERVICE_USER = 'concord';
 export const UNIT_FILE = `/etc/systemd/system/${SERVICE_NAME}.service`;
-/** Stands in for the service user before it exists: neither owns any file. */
+/** Replaces the service user in access checks until that user exists. Like a new user, this one owns no files. */
 const UNPRIVILEGED_USER: FileOwner = { uid: 65_534, gid: 65_534 };
 const PRIVILEGED_PORT_MAX = 1023;
 
@@ -22,7 +22,7 @@ export function hasSystemd(): boolean {
   return existsSync('/run/systemd/system');
 }
 
-/** Returns the unit for a node. @throws ConcordError USAGE if the service user could not run the node */
+/** Returns the text of the node's systemd unit. @throws ConcordError USAGE if the service user cannot run the node */
 export function planService(config: NodeConfig): string {
   const program = [process.execPath, realpathSync(process.argv[1] ?? '')];
   const logs = isAbsolute(config.log_file) && !config.log_file.startsWith('/dev/') ? [dirname(config.log_file)] : [];
@@ -89,7 +89,7 @@ export function startService(): void {
 
 export function removeService(): void {
   if (!existsSync(UNIT_FILE)) return;
-  // If this fails, the lock of the data directory still shows whether the node runs.
+  // If this fails, the lock on the data directory still shows whether the node is running.
   if (hasSystemd())
     spawnSync('systemctl', ['disable', '--now', SERVICE_NAME], { stdio: ['ignore', 'inherit', 'inherit'] });
   rmSync(UNIT_FILE);
@@ -97,7 +97,7 @@ export function removeService(): void {
 }
 
 function runTool(tool: string, ...args: string[]): void {
-  // The PATH of `su` can lack the directories of useradd.
+  // The PATH that `su` sets can lack the directory that contains `useradd`.
   const env = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin:/sbin` };
   const { error, status } = spawnSync(tool, args, { env, stdio: ['ignore', 'inherit', 'inherit'] });
   if (status === 0) return;

@@ -1,6 +1,6 @@
 /**
  * `concord-node setup`: turns this machine into a node. With an invitation on standard input it joins a cluster, and
- * without one it starts a new cluster. From then on systemd runs the node; without systemd this process does.
+ * otherwise it starts a new cluster. Then systemd runs the node or, without systemd, this process does.
  */
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -36,28 +36,27 @@ import { planFirstNode, planJoiningNode, validateOptions } from './plan.js';
 import { readSetupRecord, type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
 import { hasSystemd, planService, SERVICE_NAME, startService, UNIT_FILE, writeUnit } from './service.js';
 
-/** Longest time until the node answers, ms: it may have to read its log first. */
+/** Maximum wait for the node's first response. The node may have to read its log first. */
 const START_TIMEOUT_MS = 60_000;
-/** Longest wait until the new nodes have their copies, ms. */
+/** Maximum wait for shard replicas to move to a node that has joined. */
 const REPLICATION_TIMEOUT_MS = 60_000;
-/** Longest wait for an invitation on a machine that is set up, ms. A supervisor can leave standard input open. */
+/** Maximum wait for an invitation on a machine that is already set up. A supervisor can leave standard input open. */
 const INVITATION_TIMEOUT_MS = 2000;
 const POLL_INTERVAL_MS = 500;
 const NODE_ARGS = ['--config', NODE_CONFIG_FILE];
 const RESET_ADVICE = "run `concord-node reset`, which deletes this machine's node and its data";
 const STANDARD_INPUT = /^(-|\/dev\/stdin|\/dev\/fd\/0|\/proc\/self\/fd\/0)$/;
 
-/** Starts a node in this process with the given arguments. */
 type RunNode = (args: string[]) => void;
 
-/** Sets this machine up, or finishes a setup that was interrupted. @throws ConcordError */
+/** Sets this machine up, or finishes an interrupted setup. @throws ConcordError */
 export async function setUp(args: readonly string[], run: RunNode): Promise<void> {
   const options = parseSetupOptions(args);
   if (options.updateService) return updateService();
   const record = readSetupRecord();
   if (isSetUp() && !isUnfinished(record)) return await handleExistingSetup(options, run);
   if (process.getuid?.() !== 0) throw usageError('setup writes to /etc: run it with sudo');
-  // The service user must be able to read the settings, whatever the umask of the caller.
+  // The service user must be able to read the settings, whatever the caller's umask is.
   process.umask(0o022);
   checkOperator(invokingUser());
   const requested = validateOptions(options);
@@ -78,7 +77,7 @@ function printLine(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
-/** The settings as the service sees them, without the variables of the caller. */
+/** Reads the settings as the systemd service sees them, without the caller's environment variables. */
 function readSettings() {
   try {
     return resolveConfig(NODE_ARGS, '', { ...readHostEnvironment(), variables: {} });
@@ -88,7 +87,7 @@ function readSettings() {
   }
 }
 
-/** Release 0.2.0 kept no record, and wrote the unit after the settings. */
+/** Release 0.2.0 kept no setup record, and wrote the systemd unit after the settings. */
 function isUnfinished(record: SetupRecord | null): boolean {
   return record === null ? hasSystemd() && !existsSync(UNIT_FILE) && isWrittenBySetup() : !record.isFinished;
 }
@@ -109,7 +108,6 @@ function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
   throw usageError(`an unfinished setup has set ${name} to "${config[name]}": ${advice}`);
 }
 
-/** Handles a machine that is set up already. */
 async function handleExistingSetup(options: SetupOptions, run: RunNode): Promise<void> {
   const isInvited = await readIgnoredInvitation(options);
   if (process.getuid?.() === 0 && isWrittenBySetup()) {
@@ -121,7 +119,7 @@ async function handleExistingSetup(options: SetupOptions, run: RunNode): Promise
   if (isInvited || options.from !== undefined)
     printLine(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
   if (hasSystemd()) return;
-  // If this fails, the node's start reports the reason.
+  // If this check fails, starting the node reports the reason.
   if (await isNodeRunning().catch(() => false)) printLine('its node is already running');
   else run(NODE_ARGS);
 }
@@ -131,7 +129,7 @@ async function isNodeRunning(): Promise<boolean> {
 }
 
 /**
- * Returns true if a machine that has settings was given an invitation. The line that set it up can be repeated.
+ * Returns true if an invitation was piped to a machine that is already set up, as when its setup is repeated.
  * @throws ConcordError USAGE if the invitation is from another cluster
  */
 async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
@@ -140,7 +138,7 @@ async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
   const invitation = await readInvitationLine(process.stdin).catch(() => '');
   clearTimeout(timer);
   if (invitation === '') return false;
-  // Without root, the certificate is unreadable.
+  // Only root can read the certificate, so ignore a failure of this check.
   if (!(await isFromOtherCluster(invitation).catch(() => false))) return true;
   throw usageError(
     `the invitation was ignored: this machine is set up for another or a former cluster, see ${NODE_CONFIG_FILE}. To join, ` +
@@ -188,7 +186,7 @@ async function finishSetup(run: RunNode): Promise<void> {
   printLine(result);
 }
 
-/** The first line of standard input; '' when that is a terminal or empty. */
+/** Returns the first line of standard input, or '' if the input is a terminal or empty. */
 async function readInvitationLine(input: NodeJS.ReadStream): Promise<string> {
   if (input.isTTY) return '';
   let bytes = Buffer.alloc(0);
@@ -203,7 +201,7 @@ async function readInvitationLine(input: NodeJS.ReadStream): Promise<string> {
   return line;
 }
 
-/** Waits until the node is a member. Returns what to do next, as text for the person. */
+/** Waits until the node is a member and creates the operator. Returns the next steps as text for the user. */
 async function completeJoin(config: NodeConfig, isFirst: boolean): Promise<string> {
   const credentials = await readCertificates(config);
   if (credentials === null) throw new ConcordError('START_FAILED', 'the node has no certificate');
@@ -234,7 +232,7 @@ async function describeSafety(cluster: Cluster): Promise<string> {
     : await waitForReplicas(cluster);
 }
 
-/** Waits until three nodes have each shard, so that any one of them may be lost. That takes seconds in a new cluster, and longer in a large one. */
+/** Waits until each shard has three replicas. That takes seconds in a new cluster, and longer in a large one. */
 async function waitForReplicas(cluster: Cluster): Promise<string> {
   process.stderr.write('the node has joined; waiting for shard replicas to move to it\n');
   const deadline = performance.now() + REPLICATION_TIMEOUT_MS;
@@ -252,7 +250,7 @@ async function waitForReplicas(cluster: Cluster): Promise<string> {
 async function connectWhenJoined(credentials: Credentials, address: string): Promise<Cluster> {
   const env = { ...realEnv(), network: new TlsNetwork(credentials) };
   const cluster = await connect({ nodes: [address], env, timeout_ms: START_TIMEOUT_MS });
-  // The node can answer this only after it has joined.
+  // The node can respond to this query only after it has joined.
   await listMembers(cluster, { timeout_ms: START_TIMEOUT_MS });
   return cluster;
 }

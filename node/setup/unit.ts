@@ -1,4 +1,4 @@
-/** The text of the systemd unit. */
+/** Generates the text of a node's systemd unit. */
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { usageError } from '../startup/own-identity.js';
 
@@ -8,9 +8,8 @@ export interface UnitOptions {
   readonly user: string;
   /** The directories that the node writes to. */
   readonly writable: readonly string[];
-  /** Other files that the node reads. */
+  /** Files outside `writable` that the node reads. */
   readonly readable?: readonly string[];
-  /** The node listens on a port below 1024. */
   readonly hasPrivilegedPort?: boolean;
 }
 

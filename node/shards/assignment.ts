@@ -1,74 +1,70 @@
 /**
- * Finds the cheapest way to give each shard some nodes, when a node costs more with every shard that it already has. This is a minimum-cost flow from shards to
- * nodes with convex costs, solved by successive shortest paths. Each path is found by Dijkstra's algorithm with potentials (Ahuja, Magnanti and Orlin, Network
- * Flows, 9.7 and 14.4).
+ * Finds the cheapest assignment of nodes to shards, where each additional shard on a node costs more. This is a
+ * minimum-cost flow with convex costs, solved by successive shortest paths. Each path is found by Dijkstra's algorithm
+ * with potentials (Ahuja, Magnanti and Orlin, Network Flows, 9.7 and 14.4).
  */
 import { domainSizes, spreadEvenly, type ZoneLookup } from '../../protocol/replication.js';
 
-/** At most `most` replicas are in one failure domain, and at most `fullest` domains have that many. */
+/** A failure domain can hold `replicas_max` replicas of a shard, and `fullDomains_max` domains can hold that many. */
 export interface ZoneLimit {
   readonly replicas_max: number;
   readonly fullDomains_max: number;
 }
 
-/** The limit that only the most even spreads of `replicas` over `nodes` satisfy. */
+/** Returns the limit that only the most even distributions of `replicas` over the zones of `nodes` satisfy. */
 export function zoneLimitOf(nodes: readonly string[], zoneOf: ZoneLookup, replicas: number): ZoneLimit {
   const counts = spreadEvenly(domainSizes(nodes, zoneOf), replicas);
   const [replicas_max = 0] = counts;
   return { replicas_max, fullDomains_max: counts.filter((count) => count === replicas_max).length };
 }
 
-/** False if every choice of `nodes` is spread equally well: they share one zone, or no two share any. */
+/** False if zones cannot affect the placement, because all nodes share one zone or no two nodes share a zone. */
 export function hasZoneChoice(nodes: readonly string[], zoneOf: ZoneLookup): boolean {
   const domains = domainSizes(nodes, zoneOf).length;
   return domains > 1 && domains < nodes.length;
 }
 
-/** A node that a shard may be given. */
 export interface NodeOption {
   readonly node: string;
-  /** Finite; may be negative. */
+  /** Must be finite, and can be negative. */
   readonly cost: number;
-  /** The failure domain of the node. Only used if the shard has a `ZoneLimit`. */
+  /** The node's failure domain. Used only if the shard has a `ZoneLimit`. */
   readonly domain?: string;
 }
 
-/** The cost of one more shard on a node that has `load` of them. It must not fall as the load rises. Infinity: the node takes no more. */
+/** The cost of one more shard on a node that has `load` shards. It must never decrease. Infinity means full. */
 export type LoadCost = (load: number) => number;
 
-/** An option of a shard. */
+/** An edge of the flow network, from a shard to one of its candidate nodes. */
 interface FlowEdge {
   readonly vertex: FlowVertex;
   readonly cost: number;
-  /** All options of the same shard. */
   readonly shardEdges: readonly FlowEdge[];
   readonly domain: string;
   readonly limit: ZoneLimit | undefined;
   isAssigned: boolean;
 }
 
-/** A node. */
 interface FlowVertex {
   readonly node: string;
   readonly edges: FlowEdge[];
   load: number;
-  /** The least cost of bringing one more shard to this node, where other shards may make room for it; Infinity when there is no way. */
+  /** Lowest cost of bringing one more shard to this node, possibly by moving others. Infinity if unreachable. */
   distance: number;
-  /** The last step of the cheapest way: the seat that is taken here, and the seat of the same shard that is given up for it, except in the first step. */
+  /** The last step of the shortest path assigns this edge and, unless it is the first step, frees `released`. */
   acquired: FlowEdge | undefined;
   released: FlowEdge | undefined;
-  /** True when `distance` is final. */
   isSettled: boolean;
-  /** Potentials are chosen such that, after subtracting their difference, no step has a negative cost: Dijkstra's algorithm requires that. */
+  /** Subtracting the difference of potentials makes every step's cost non-negative, as Dijkstra's algorithm needs. */
   potential: number;
 }
 
 /**
- * Gives each shard `copies` different nodes out of its options, so that the sum of all costs is the least. Costs have to be integers whose sums are exact.
- * Throws when there is no such choice.
+ * Assigns each shard `copies` distinct nodes from its options at the minimum total cost. Costs must be integers whose
+ * sums are exact. Throws if no assignment exists.
  *
- * `limits`: by shard. A limit amounts to a layer of capacities between the shard and its nodes, so the problem remains
- * a flow. The layer is not built: it only decides which steps exist.
+ * `limits` has one zone limit per shard. A limit acts as a layer of capacities between the shard and its nodes, so the
+ * problem remains a flow. That layer is not built: it only determines which steps exist.
  */
 export function assignReplicas(
   shards: readonly (readonly NodeOption[])[],
@@ -89,7 +85,7 @@ export function assignReplicas(
       vertex.edges.push(edge);
     }
   }
-  // At any time, the copies that were given out have the least total cost. Adding the next copy in the cheapest way keeps that true.
+  // Invariant: the replicas assigned so far have the minimum cost. Adding one along the shortest path preserves it.
   const allVertices = [...vertices.values()];
   for (const shard of edgesByShard) for (let copy = 0; copy < copies; copy++) addReplica(shard, allVertices, loadCost);
   return edgesByShard.map((shard) => shard.filter(({ isAssigned }) => isAssigned).map(({ vertex }) => vertex.node));
@@ -117,7 +113,7 @@ function addReplica(shard: readonly FlowEdge[], vertices: readonly FlowVertex[],
   const isAllowed = zoneFilterOf(shard);
   for (const edge of shard) if (!edge.isAssigned && isAllowed(edge)) relax(edge, undefined, edge.cost);
 
-  // A way that ends at this node, or at one that is further ahead, costs at least `ahead(next) + rest`.
+  // A path that ends at `next`, or at a more distant node, costs at least `reducedDistance(next) + sinkCost`.
   const sinkCost = Math.min(...vertices.map(({ potential, load }) => potential + loadCost(load)));
   let end: FlowVertex | undefined;
   let bestCost = Number.POSITIVE_INFINITY;
@@ -141,7 +137,7 @@ function addReplica(shard: readonly FlowEdge[], vertices: readonly FlowVertex[],
   }
 }
 
-/** Looks for other nodes that the shard of a seat could take instead, to make room there. */
+/** Relaxes the edges to other nodes that this edge's shard could move to, which would free this edge's node. */
 function relaxMovesFrom(released: FlowEdge): void {
   const baseDistance = released.vertex.distance - released.cost;
   const isAllowed = zoneFilterOf(released.shardEdges, released);
@@ -152,7 +148,7 @@ function relaxMovesFrom(released: FlowEdge): void {
 
 const ALLOW_ALL = () => true;
 
-/** Returns whether the shard's zone limit allows one more seat, after the shard has given up `give`. */
+/** Returns a predicate for whether the shard's zone limit allows another edge once `released` is freed. */
 function zoneFilterOf(shard: readonly FlowEdge[], released?: FlowEdge): (acquired: FlowEdge) => boolean {
   const limit = shard[0]?.limit;
   if (limit === undefined) return ALLOW_ALL;

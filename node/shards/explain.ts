@@ -1,35 +1,34 @@
-/** Explains as data why a queue or a key is where it is: each step from its name to its nodes. */
+/** Explains the placement of a queue or key, step by step from its name to its nodes. */
 import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/replication.js';
 import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/shards.js';
 import type { ShardPlacement } from './plan.js';
 import { createHashRing, nodesAfter } from './ring.js';
 
-/** Why a node was chosen, or passed over for one further along the ring. */
+/** Why a node was chosen, or skipped in favour of a later node on the hash ring. */
 export interface NodeVerdict {
   readonly node: string;
-  /** Number of replicas on the node, or of shards that it should lead, over all shards. */
+  /** Total number of replicas on the node, or of shards for which it is the preferred leader. */
   readonly load: number;
   /**
-   * `full`: the node has at least as many as the nodes that were chosen further along. `room`: it has fewer, but the chosen nodes had the replica before, and
-   * moving it would gain too little or is still to be done. `zone`: its zone has a replica already, and a node of another zone was chosen further along.
+   * `full`: the node's load is at least that of the later nodes that were chosen. `room`: its load is lower, but the
+   * chosen nodes already had the replica, and a move would gain too little or is still pending. `zone`: its zone
+   * already has a replica, so a later node in another zone was chosen.
    */
   readonly verdict: 'chosen' | 'full' | 'room' | 'zone';
 }
 
-/** The way from a name to its nodes. */
 export interface PlacementExplanation {
-  /** The part of the name that is hashed, and its hash. */
   readonly hashed: string;
   readonly hash: number;
-  /** The shard: the hash modulo the number of shards. */
+  /** The shard, which is selected by the hash modulo the number of shards. */
   readonly group: string;
-  /** The nodes that follow the group on the ring, in order, up to its last replica. */
+  /** The nodes that follow the shard on the hash ring, in order, up to its last replica. */
   readonly replicas: readonly NodeVerdict[];
-  /** Those of the nodes that have a replica, up to the one that should lead. */
+  /** The nodes that have a replica, in ring order, up to the preferred leader. */
   readonly leader: readonly NodeVerdict[];
 }
 
-/** Explains `name` by the `placements` of all shards, present or planned, and by the `nodes` that they were planned for. */
+/** `placements` are the current or planned placements of all shards, and `nodes` those they were planned for. */
 export function explainPlacement(
   name: string,
   placements: readonly ShardPlacement[],
@@ -69,10 +68,7 @@ function explainChoices(
   });
 }
 
-/**
- * Explains in one sentence where a queue or key is placed and why. For example: `its hash selects shard s7, which the
- * hash ring places on n3 n4 n2, skipping n1 (enough replicas already)`.
- */
+/** For example: `its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1 (...)`. */
 export function describePlacement(name: string, { hashed, group, replicas, leader }: PlacementExplanation): string {
   const hash = hashed === name ? 'its hash' : `the hash of ${hashed}`;
   const placementText = `${hash} selects shard ${group}, which the hash ring places on ${listNodesWith(replicas, 'chosen')}`;

@@ -1,42 +1,41 @@
 /**
- * Plans on which nodes the replicas of all shards should be and which nodes should lead, starting from where they are. Moves have a cost, and so does an uneven
- * load; the plan has the least total cost. Between equal plans, the ring decides. Whoever carries out a part of the plan and then plans anew gets the same
- * plan: that part has saved as much as it cost, and there is always exactly one best plan.
+ * Plans the replicas and preferred leader of every shard, starting from the current placement. Moves and uneven load
+ * both have a cost. The plan minimizes the total, and the hash ring breaks ties. Replanning after part of a plan was
+ * carried out yields the same plan, because that part has saved as much as it cost and the optimum is unique.
  */
 import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/replication.js';
 import { shardGroupName } from '../../protocol/shards.js';
 import { assignReplicas, hasZoneChoice, type NodeOption, type ZoneLimit, zoneLimitOf } from './assignment.js';
 import { createHashRing, type HashRing, nodesAfter, ringPositionOf } from './ring.js';
 
-/** Where a shard is. */
 export interface ShardPlacement {
-  /** Ids of nodes; in a plan without duplicates and sorted. */
+  /** Node IDs. In a plan they are sorted and unique. */
   readonly replicas: readonly string[];
-  /** The member that should lead; in a plan one of the replicas. Null when none was named yet. */
+  /** The preferred leader, or null if none has been chosen. In a plan it is one of `replicas`. */
   readonly leader: string | null;
 }
 
-/** A node may have at most this many times the mean, rounded up: of replicas, and of shards to lead. */
+/** A node can have at most this multiple of the mean number of replicas, and of leaderships, rounded up. */
 const LOAD_FACTOR_MAX = 1.25;
 
-/** The cost of being one place further along the ring. Amounts below it are hashes, which decide between plans that are equally good. */
+/** The cost of each position further along the hash ring. Smaller amounts are hashes that break ties. */
 const RING_STEP_COST = 2 ** 24;
-/** More than all places that one change of a plan can gain: 64 nodes, each moved by 64 places, there and back. */
+/** Exceeds the ring costs that any one change of a plan can save: 64 nodes, each moved 64 positions both ways. */
 const COST_UNIT = 2 ** 38;
-/** The cost of a replica, or a leader, on a node that had none. */
+/** The cost of placing a shard's replica or leadership on a node that does not have it now. */
 const MOVE_COST = 3 * COST_UNIT;
-/** An additional cost for a new replica on a node that is down: greater than that of any way around it. */
+/** The extra cost of a new replica on a node that is down. It exceeds the cost of any alternative. */
 const DOWN_NODE_COST = 512 * COST_UNIT;
-/** With zones, the additional cost of a shard beyond LOAD_MAX. It is finite because a small zone must take more. */
+/** With zones, the extra cost of a shard above `LOAD_FACTOR_MAX`. Finite, because a small zone must take more. */
 const OVERLOAD_COST = 64 * COST_UNIT;
 
 /**
- * The plan for the shards 0, 1, ..., which are now as in `present`. Each gets `copies` replicas, at least 1, or as many as there are `nodes`. `nodes` are the 1
- * to 64 members that are there or expected back, in any order. Members that are `down` keep what they have, and get a new replica only when there are too few
- * others, because its shard would have to wait for them. A shard that has too many replicas gives up those that are down
- * first, or the remaining ones could lack a majority.
+ * Plans all shards from their `current` placements. Each gets `copies` replicas (at least 1), or one per node if there
+ * are fewer nodes. `nodes` are the 1 to 64 members that are up or expected back, in any order. A member that is `down`
+ * keeps its replicas, and gets a new one only if there are too few other nodes, because the shard would have to wait
+ * for it. A shard with too many replicas drops those that are down first, or the rest could lack a majority.
  *
- * An even spread over zones takes precedence over an even load.
+ * An even distribution over zones takes precedence over an even load.
  */
 export function planPlacements(
   current: readonly ShardPlacement[],
@@ -68,7 +67,7 @@ export function planPlacements(
       zoneOf,
       count,
     );
-  // The nodes that are up need room for all new replicas.
+  // Base the load limit on the nodes that are up, because they must be able to take all new replicas.
   const upNodeCount = ring.nodes.filter((node) => !down.includes(node)).length;
   const overloadCost = isZoned ? OVERLOAD_COST : Number.POSITIVE_INFINITY;
   const replicas = assignBalanced(
@@ -78,7 +77,7 @@ export function planPlacements(
     holders,
     isZoned ? choices.map(limitOf) : [],
   );
-  // Without zones there always is a choice of leaders: since no node has too many replicas, any set of shards is on enough nodes (Hall's theorem).
+  // Without zones, leaders can always be assigned, because no node has too many replicas (Hall's theorem).
   const candidates = options.map((shardOptions, shard) =>
     shardOptions.filter(({ node }) => replicas[shard]?.includes(node)),
   );
@@ -91,7 +90,7 @@ export function planPlacements(
   return replicas.map((ids, shard) => ({ replicas: ids.sort(), leader: leaders[shard]?.[0] ?? null }));
 }
 
-/** The cost of each node for a shard that is nowhere yet: the sooner the node follows on the ring, the lower. */
+/** Returns each node's base cost for a shard, which is lower the sooner the node follows it on the hash ring. */
 function ringOptionsOf(ring: HashRing, group: string): NodeOption[] {
   return nodesAfter(ring, group).map((node, position) => ({
     node,
@@ -100,8 +99,8 @@ function ringOptionsOf(ring: HashRing, group: string): NodeOption[] {
 }
 
 /**
- * Gives every shard `copies` of its options. The load is evened out as far as that is worth moving shards away from their `holders`. `takers`: number of nodes
- * that share the load. `overload`: the additional cost of a shard beyond LOAD_MAX.
+ * Assigns each shard `copies` of its options, and evens out the load as far as that is worth moving shards from their
+ * `holders`. `overloadCost` is the extra cost of a shard above `LOAD_FACTOR_MAX`.
  */
 function assignBalanced(
   { upNodeCount, overloadCost }: { readonly upNodeCount: number; readonly overloadCost: number },
@@ -120,8 +119,8 @@ function assignBalanced(
 }
 
 /**
- * The cost of one more shard on a node that has `load` of them. A move is worth its cost when it closes a gap of three or more, or gives a node its first
- * shard. If gaps of two were evened out, some losses of nodes would cause an additional move.
+ * The cost of one more shard on a node that has `load` shards. A move pays off if it closes a gap of three or more, or
+ * gives a node its first shard. Closing gaps of two would cause an extra move after some node failures.
  */
 function marginalLoadCost(load: number): number {
   return load === 0 ? -2 * COST_UNIT : 2 * load * COST_UNIT;

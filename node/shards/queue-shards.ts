@@ -1,24 +1,23 @@
-/** Checks that a request goes to the shard to which the name of its queue or key hashes: nobody would find what another shard stored under that name. */
+/** Checks that a request goes to the shard to which its queue or key hashes, because no other shard is searched. */
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Destination, routeQueue } from '../../protocol/groups.js';
 import { findOperation } from '../../protocol/operations.js';
 import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/services/queues.js';
 
-/** Operations that put messages into a queue. */
+/** Operations that add messages to a queue. */
 const PRODUCE_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.enqueue'].number,
   QUEUE_SERVICE.operations['queue.produce'].number,
   QUEUE_SERVICE.operations['queue.batch'].number,
 ]);
-/** Listings are about all queues of a shard. */
+/** Operations that cover all queues of a shard, and so name no particular queue. */
 const LIST_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.list'].number,
   QUEUE_SERVICE.operations['queue.list_scoped'].number,
 ]);
 const ACK_OPERATION = QUEUE_SERVICE.operations['queue.ack'];
 
-/** The parts of a request that matter here. */
 interface RoutedRequest {
   readonly group: string;
   readonly operation: number;
@@ -27,8 +26,8 @@ interface RoutedRequest {
 }
 
 /**
- * Why a group does not serve the queue or the key that a request names; undefined when it does. `shards`: their number. `held`: how many messages of a queue
- * the group has. Messages that got into a wrong shard without this check can still be taken out there.
+ * Returns an error if the request's queue or key belongs to another shard. Messages that reached the wrong shard before
+ * this check existed can still be consumed there, so `messageCountOf` counts those in this shard.
  */
 export function checkShard(
   { group, operation, name, body }: RoutedRequest,
@@ -38,7 +37,7 @@ export function checkShard(
   const service = findOperation(operation)?.service;
   if (LIST_OPERATIONS.has(operation)) return undefined;
   if (service !== QUEUE_SERVICE) {
-    // A request without a name is about the shard itself.
+    // A request without a name refers to the shard itself.
     if (name === '' || service?.home !== 'shard') return undefined;
     const homeShard = routeQueue(name, shardCount).group;
     const details = { key: name, group: homeShard };
@@ -57,7 +56,7 @@ export function checkShard(
   });
 }
 
-/** Why an acknowledgement cannot produce further messages in the same entry; undefined when all their queues are in the same shard. */
+/** Returns an error if an ack produces a follow-up message for a queue in another shard. */
 function checkFollowUpShards({ group, name }: Destination, body: Buffer, shardCount: number): ConcordError | undefined {
   if (!hasFollowUps(body)) return undefined;
   for (const [queue] of decodeFollowUps(body)) {
@@ -69,7 +68,7 @@ function checkFollowUpShards({ group, name }: Destination, body: Buffer, shardCo
   return undefined;
 }
 
-/** The messages that an acknowledgement produces. Empty for a malformed argument, which the shard refuses itself. */
+/** Returns an ack's follow-up messages, or none if the argument is malformed, which the shard rejects itself. */
 function decodeFollowUps(body: Buffer) {
   try {
     const [, followUps] = ACK_OPERATION.argument.check(decode(body));

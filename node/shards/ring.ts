@@ -1,17 +1,17 @@
 /**
- * A consistent-hash ring with virtual nodes (Karger et al., 1997): every node has many points on a circle, and a key belongs to the nodes whose points come
- * next after its own position. When a node joins or leaves, only keys next to its points move.
+ * A consistent-hash ring with virtual nodes (Karger et al., 1997). Each node has many points on the ring, and a key
+ * belongs to the nodes whose points follow it. If a node joins or leaves, only keys next to its points move.
  */
 import { crc32 } from 'node:zlib';
 
-/** Points of each node. With 256 points, the largest share of nine nodes is some 9 % above the mean. */
+/** With 256 points per node, the largest share among nine nodes is about 9 % above the mean. */
 const POINTS_PER_NODE = 256;
 
-/** A ring. It does not depend on the order in which its nodes were named. */
+/** A hash ring does not depend on the order in which its nodes were listed. */
 export interface HashRing {
-  /** Ids, sorted. */
+  /** Node IDs, sorted. */
   readonly nodes: readonly string[];
-  /** All points in the order of the circle. Each number is the position times the number of nodes, plus the index of the node in `nodes`. */
+  /** All points in ring order, each encoded as position * `nodes.length` + the node's index in `nodes`. */
   readonly points: Float64Array;
 }
 
@@ -25,7 +25,7 @@ export function createHashRing(ids: Iterable<string>): HashRing {
   return { nodes, points: points.sort() };
 }
 
-/** All nodes of the ring, in the order in which they follow `key`. */
+/** Returns all nodes in the order in which they follow `key` on the hash ring. */
 export function nodesAfter({ nodes, points }: HashRing, key: string): string[] {
   const start = lowerBound(points, ringPositionOf(key) * nodes.length);
   const seen = new Set<string>();
@@ -37,8 +37,8 @@ export function nodesAfter({ nodes, points }: HashRing, key: string): string[] {
 }
 
 /**
- * The position of a text on the circle, 0 to 2^32 - 1. CRC-32 alone is linear: the points of `n1` and `n2` would have the same pattern, and one of nine nodes
- * would get 1.3 times its share. The last step of MurmurHash3 (Appleby, public domain) breaks the pattern.
+ * CRC-32 alone is linear, so the points of `n1` and `n2` would have the same pattern, and one of nine nodes would get
+ * 1.3 times its share. The MurmurHash3 finalizer (Appleby, public domain) breaks the pattern. Returns a uint32.
  */
 export function ringPositionOf(text: string): number {
   let hash = crc32(text);
@@ -47,7 +47,6 @@ export function ringPositionOf(text: string): number {
   return (hash ^ (hash >>> 16)) >>> 0;
 }
 
-/** The first index whose value is not below `bound`; the length when there is none. */
 function lowerBound(sorted: Float64Array, bound: number): number {
   let low = 0;
   let high = sorted.length;

@@ -1,4 +1,4 @@
-/** Chooses the voters of `c`, the group that every member takes part in. */
+/** Chooses the voters of the coordination group `c`, of which every member has a replica. */
 import {
   domainFailureTolerance,
   domainSizes,
@@ -9,18 +9,16 @@ import {
   type ZoneLookup,
 } from '../../protocol/replication.js';
 
-/** What matters about a member when voters are chosen. */
 export interface VoterCandidate {
   readonly id: string;
-  /** Index of the entry that made it a member: older members have smaller ones. */
+  /** Index of the log entry that added the member. Older members have lower indexes. */
   readonly since: number;
-  /** True when there is a link to the member. */
   readonly isUp: boolean;
-  /** True when the member has not been heard for long. */
+  /** True if the member has been unreachable for a long time. */
   readonly isLost: boolean;
 }
 
-/** The number of voters for at least that many members. More voters would make each entry cost more, and what is acknowledged no safer. */
+/** The number of voters for clusters of at least the given size. More voters would only make each entry costlier. */
 const VOTERS_BY_CLUSTER_SIZE: readonly (readonly [members: number, voters: number])[] = [
   [9, 7],
   [5, 5],
@@ -28,9 +26,9 @@ const VOTERS_BY_CLUSTER_SIZE: readonly (readonly [members: number, voters: numbe
 ];
 
 /**
- * The voters among `members`, sorted. Present voters stay voters if possible; a lost one is replaced when another member can take its place. A voter that is
- * only down keeps its vote, unless fewer voters are needed: of three voters with one down, both others would have to stay up.
- * Among members that are up or vote already, an even spread over zones comes first.
+ * Returns the sorted voters. Current voters are kept if possible, but a lost voter is replaced if another member is
+ * available. A voter that is only down keeps its vote, unless the number of voters shrinks: with one of three down,
+ * both others would have to stay up. Among members that are up or already vote, an even spread over zones comes first.
  */
 export function chooseVoters(
   members: readonly VoterCandidate[],
@@ -67,8 +65,8 @@ export function chooseVoters(
 }
 
 /**
- * `c` survives at least as many node failures as a shard. It has more voters than that requires only if they cost no
- * tolerance of zone failures: with zones of 3, 1 and 1 members, three voters survive the loss of a zone and five do not.
+ * Group `c` survives at least as many node failures as a shard. It gets more voters only if that does not reduce its
+ * tolerance of zone failures: with zones of 3, 1 and 1 members, three voters survive a zone's loss and five do not.
  */
 function voterCount(members: readonly string[], replicas: number, zoneOf: ZoneLookup): number {
   const [, preferred = 3] = VOTERS_BY_CLUSTER_SIZE.find(([members_min]) => members.length >= members_min) ?? [];

@@ -1,16 +1,15 @@
-/** Packs rows of a state store into messages that fit frames. A row may be larger than a frame, so the packed bytes are cut wherever a message is full. */
+/** Splits state store rows into snapshot chunks and reassembles them. A row can span several chunks. */
 
 import { completeRowsLength, RowPacker, rowLengthAt } from '../world/packed-rows.js';
 import type { RowReader } from '../world/state-store.js';
 
-/** Bytes of rows in one message. */
 const CHUNK_BYTES = 128 << 10;
 
-/** Cuts rows into chunks. Close it exactly once. */
+/** Reads rows as snapshot chunks. Must be closed exactly once. */
 export class SnapshotChunker {
   readonly #reader: RowReader;
   readonly #packer = new RowPacker(CHUNK_BYTES);
-  /** Packed rows, handed out up to `#at`. */
+  /** Packed rows, of which the bytes before `#offset` have been returned. */
   #packed: Buffer = Buffer.alloc(0);
   #offset = 0;
 
@@ -18,7 +17,7 @@ export class SnapshotChunker {
     this.#reader = reader;
   }
 
-  /** The next chunk; null when there is none left. @throws StorageError ROT */
+  /** Returns the next snapshot chunk, or null at the end. @throws StorageError ROT */
   next(): Buffer | null {
     if (this.#offset === this.#packed.length) {
       for (const { key, value } of this.#reader.next(CHUNK_BYTES)) this.#packer.put(key, value);
@@ -36,17 +35,15 @@ export class SnapshotChunker {
   }
 }
 
-/** Joins chunks to rows again. */
 export class RowAssembler {
-  /** The bytes of a row whose end has not arrived. */
+  /** The received bytes of an incomplete row. */
   #fragments: Buffer[] = [];
   #bufferedBytes = 0;
-  /** Bytes that are needed for the first row to be complete. */
   #nextRowBytes = 0;
 
-  /** Adds a chunk. Returns the rows that are complete now, in memory of their own; empty when there are none. */
+  /** Adds a snapshot chunk, and returns the rows that it completes in a new buffer, which can be empty. */
   add(chunk: Buffer): Buffer {
-    // The memory of a frame belongs to its connection.
+    // Copy the chunk, because the connection reuses the frame's memory.
     this.#fragments.push(Buffer.from(chunk));
     this.#bufferedBytes += chunk.length;
     if (this.#bufferedBytes < this.#nextRowBytes) return EMPTY;
@@ -61,7 +58,6 @@ export class RowAssembler {
     return rows;
   }
 
-  /** False while the end of a row is missing. */
   get isAtRowBoundary(): boolean {
     return this.#bufferedBytes === 0;
   }

@@ -1,7 +1,7 @@
 /**
- * The follower's side of snapshots. Rows go into a space of the state store that no head refers to. The last transaction also writes the head, and so replaces
- * the old state by the new one. After a crash before it, the old state is there, and a space to be dropped; after a crash behind it, the whole new state is
- * there.
+ * Receives snapshots. Rows are written to a key space of the state store that no checkpoint refers to. The last
+ * transaction also writes the checkpoint metadata, which atomically replaces the old state. A crash before that leaves
+ * the old state and a key space to drop. A crash after it leaves the complete new state.
  */
 import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
@@ -15,68 +15,54 @@ import type { Callback } from '../world/world.js';
 import { RowAssembler } from './chunks.js';
 import { REBUILD_TERM } from './sender.js';
 
-/** Bytes of rows in one transaction. */
 const TRANSACTION_BYTES = 4 << 20;
-/** Transactions of one snapshot that run at the same time. When there are more, nothing is acknowledged, so the sender pauses. */
+/** At this many concurrent transactions for a snapshot, the receiver withholds acks so that the sender pauses. */
 const PENDING_COMMITS_MAX = 2;
 
-/** What a receiver needs from its node. */
 export interface SnapshotReceiverHost {
   now(): number;
   send(to: NodeId, message: Message): void;
-  /** This node has heard from the leader of that term. False when that leader is deposed, as far as this node knows. */
+  /** Records contact with the leader of `term`. Returns false if this node knows that the leader is deposed. */
   acceptLeader(group: GroupId, from: NodeId, term: number): boolean;
-  /** True when the group could use a state as of `index`. */
+  /** Returns true if the Raft group's replica could use a snapshot at `index`. */
   wantsSnapshot(group: GroupId, index: number): boolean;
-  /** True if the group's replica is stopped, and has requested such a state from that member. */
+  /** Returns true if the Raft group's replica is stopped and has requested a snapshot at `index` from that member. */
   wantsRebuild(group: GroupId, from: NodeId, index: number): boolean;
-  /** True when such a state, from a leader of that term, may replace the group's own now that its rows are here. */
+  /** Returns true if a fully received snapshot from the leader of `leaderTerm` can replace the replica's state. */
   canInstall(group: GroupId, index: number, leaderTerm: number): boolean;
-  /** The number of an empty space of the state store. */
+  /** Returns the number of an empty key space in the state store. */
   newSpace(): number;
-  /** Calls `begins` once no checkpoint of the group is being written. If it returns true, no checkpoint may begin until the snapshot is installed. */
+  /** Calls `start` once the group is writing no checkpoint. If it returns true, checkpoints wait for the install. */
   whenCheckpointIdle(group: GroupId, start: () => boolean): void;
-  /**
-   * The state store now has this state. `leaderTerm`: the term of the leader that sent it. `bytes`: length of its rows. `since`: when they began to arrive,
-   * monotonic ms.
-   */
+  /** Called once a snapshot is stored. `bytes` is the size of its rows, and `startedAt` is in monotonic ms. */
   onInstalled(group: GroupId, metadata: CheckpointMetadata, leaderTerm: number, bytes: number, startedAt: number): void;
-  /** A snapshot arrived that this node cannot read. */
   onUnreadable(group: GroupId, from: NodeId, error: Error): void;
-  /** The state store can no longer be written. */
+  /** Called if the state store can no longer be written. */
   fatal(error: Error): void;
 }
 
 interface IncomingSnapshot {
   readonly group: GroupId;
   readonly from: NodeId;
-  /** The term in which `from` leads, or REBUILD_TERM. */
+  /** The term in which the sender leads, or `REBUILD_TERM`. */
   readonly term: number;
   readonly transferId: number;
   readonly space: number;
-  /** When the snapshot was offered, monotonic ms. */
   readonly offeredAt: number;
-  /** Messages of rows that have arrived. */
   receivedChunks: number;
-  /** Bytes of rows that have arrived. */
   receivedBytes: number;
   readonly assembler: RowAssembler;
   transaction: StoreTransaction;
-  /** Bytes in `write`. */
   transactionBytes: number;
-  /** Running transactions. */
   pendingCommits: number;
-  /** True when an acknowledgement waits for one of them to end. */
+  /** True if an ack is being withheld until a pending transaction commits. */
   isAckDeferred: boolean;
-  /** True when the snapshot was given up. */
   isAborted: boolean;
 }
 
 export class SnapshotReceiver {
-  /** Snapshots that were installed, and that were given up, since this node was started. */
   installedCount = 0;
   abortedCount = 0;
-  /** Bytes of rows that have arrived since this node was started. */
   receivedBytes = 0;
   readonly #store: StateStore;
   readonly #host: SnapshotReceiverHost;
@@ -87,12 +73,10 @@ export class SnapshotReceiver {
     this.#host = host;
   }
 
-  /** Number of snapshots that are arriving. */
   get activeCount(): number {
     return this.#incoming.size;
   }
 
-  /** True while a snapshot of that group is arriving. */
   isReceiving(group: GroupId): boolean {
     return this.#incoming.has(group);
   }
@@ -101,13 +85,13 @@ export class SnapshotReceiver {
     const isRebuild = term === REBUILD_TERM;
     if (!isRebuild && !this.#host.acceptLeader(group, from, term)) return;
     const existing = this.#incoming.get(group);
-    // A leader numbers its transfers from 1 after each start, but then it leads in another term.
+    // Compare the term too, because transfer IDs start again at 1 after a restart, but then in a new term.
     if (existing?.from === from && existing.term === term && existing.transferId === transferId) {
-      // If an acknowledgement waits for room, it answers the offer too.
+      // A withheld ack will also serve as the response to this repeated offer.
       if (!existing.isAckDeferred) this.#acknowledge(existing, true);
       return;
     }
-    // A snapshot from the leader has priority, because it also replaces log entries that the replica lacks.
+    // A snapshot from the leader has priority over a rebuild, because it also replaces log entries that are missing.
     const isWanted = isRebuild
       ? (existing?.term ?? REBUILD_TERM) === REBUILD_TERM && this.#host.wantsRebuild(group, from, index)
       : this.#host.wantsSnapshot(group, index);
@@ -142,7 +126,7 @@ export class SnapshotReceiver {
       this.#decline(from, group, transfer);
       return;
     }
-    // A message that was sent again had arrived after all.
+    // Ignore a retransmitted or out-of-order chunk.
     if (sequence !== incoming.receivedChunks + 1) return;
     incoming.receivedChunks = sequence;
     incoming.receivedBytes += rows.length;
@@ -159,13 +143,13 @@ export class SnapshotReceiver {
     else incoming.isAckDeferred = true;
   }
 
-  /** The group is now in that term: leaders of earlier terms send nothing more. */
+  /** Aborts a snapshot from the leader of an earlier term, because that leader will send nothing more. */
   onNewTerm(group: GroupId, term: number): void {
     const incoming = this.#incoming.get(group);
     if (incoming !== undefined && incoming.term !== REBUILD_TERM && incoming.term < term) this.#abort(incoming, false);
   }
 
-  /** Discards a rebuild that is no longer needed. It must not be in its final transaction. */
+  /** Discards a rebuild snapshot that is no longer needed. Its final transaction must not be in progress. */
   cancelRebuild(group: GroupId): void {
     const incoming = this.#incoming.get(group);
     if (incoming?.term === REBUILD_TERM) this.#abort(incoming);
@@ -201,7 +185,7 @@ export class SnapshotReceiver {
       if (!incoming.assembler.isAtRowBoundary) throw new Error('the last row of the snapshot is truncated');
       metadata = { ...decodeCheckpointMetadata(bytes), space };
     } catch (error) {
-      // The head may be from a newer version of Concord: another member may have one that this version can read.
+      // The metadata may come from a newer release. Another member may have a snapshot that this release can read.
       this.#host.onUnreadable(group, incoming.from, error as Error);
       this.#abort(incoming);
       return;

@@ -1,6 +1,7 @@
 /**
- * The leader's side of snapshots: sends the newest checkpoint of a group to a member that needs entries which are no longer in the leader's log. All rows are
- * as they were when the sending began. Lost messages are sent again; after a change of leader or a restart, sending begins anew.
+ * Sends a Raft group's latest checkpoint as a snapshot to a member that needs entries which the leader has compacted.
+ * All rows are read as of the start of the transfer. Lost messages are retransmitted. After a leader change or a
+ * restart, the transfer starts again from the beginning.
  */
 import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
@@ -8,44 +9,36 @@ import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/ch
 import type { StateStore } from '../world/state-store.js';
 import { SnapshotChunker } from './chunks.js';
 
-/** The term in an offer that answers a `rebuild_request`. Its sender need not be the leader. */
+/** The term in a snapshot offer that responds to a `rebuild_request`. The sender need not be the leader. */
 export const REBUILD_TERM = 0;
 
-/** Messages of rows on their way to one member. */
+/** Maximum number of unacknowledged snapshot chunks per transfer. */
 export const CHUNKS_IN_FLIGHT_MAX = 8;
-/** Snapshots that a node sends at the same time; other members wait. */
 export const CONCURRENT_SNAPSHOTS_MAX = 2;
-/** Bytes of rows that a node sends in a second: commands come first. */
+/** Limits the rate at which a node sends snapshots, so that they do not slow down commands. */
 const BYTES_PER_S_MAX = 24 << 20;
-/** After a pause, as much may be sent at once as in this time, ms. */
+/** After an idle period, the sender can send a burst worth this much time at the maximum rate. */
 const BURST_MS = 20;
-/**
- * When a member is silent for SILENCE_MS_MIN, a message may be lost: it is asked how far it is. The next question comes after twice as long, up to
- * SILENCE_MS_MAX.
- */
+/** If a receiver stops responding, a message may be lost, so the sender probes it with exponential backoff. */
 const PROBE_MS_MIN = 1000;
 const PROBE_MS_MAX = 8000;
-/** A receiver that has been silent for this long is given up, ms: other members wait for its place, and log is kept for it. */
+/** A transfer to an unresponsive receiver is aborted after this, because it holds a slot and blocks log compaction. */
 const RECEIVER_TIMEOUT_MS = 30_000;
-/**
- * A transfer is given up when it takes longer than this, or when the state store grows by more meanwhile: an open reader keeps everything that is overwritten.
- */
+/** Limits a transfer's duration and the state store's growth during it, because its reader retains overwritten rows. */
 const TRANSFER_MS_MAX = 600_000;
 const STORE_GROWTH_BYTES_MAX = 1 << 30;
 
-/** What a sender needs from its node. */
 export interface SnapshotSenderHost {
   now(): number;
-  /** The present term of this node's replica. */
   term(group: GroupId): number;
-  /** The newest flushed checkpoint of a group. */
+  /** Returns the metadata of a Raft group's latest flushed checkpoint. */
   checkpoint(group: GroupId): CheckpointMetadata | undefined;
   send(to: NodeId, message: Message): void;
-  /** A member has installed a snapshot as of `index`. `bytes` and `ms`: how much was sent, and for how long. */
+  /** Called when a member has installed the snapshot at `index`, with the transfer's size and duration. */
   onSent(group: GroupId, to: NodeId, index: number, bytes: number, ms: number): void;
-  /** A member did not get a snapshot. If it still needs one, `begin` will be called again. */
+  /** Called when a transfer has failed. If the member still needs a snapshot, `start` will be called again. */
   onFailed(group: GroupId, to: NodeId): void;
-  /** Called when rows of this node's own state store are damaged. */
+  /** Called if rows in this node's own state store are corrupt. */
   fatal(error: Error): void;
 }
 
@@ -54,39 +47,33 @@ interface OutgoingSnapshot {
   readonly group: GroupId;
   readonly to: NodeId;
   readonly isRebuild: boolean;
-  /** The head of the checkpoint that is being sent. */
   readonly metadata: CheckpointMetadata;
   readonly chunker: SnapshotChunker;
   readonly startedAt: number;
-  /** Size of the state store when the transfer began. */
   readonly initialStoreBytes: number;
-  /** True once the member has accepted the offer. */
   isOfferAccepted: boolean;
-  /** Messages that are not acknowledged; the first has number `received` + 1. */
+  /** The unacknowledged chunks. The first has the sequence number `ackedChunks` + 1. */
   unacknowledged: Message[];
   ackedChunks: number;
-  /** Bytes of rows that were sent; repeated messages count once. */
+  /** Row bytes sent so far, excluding retransmissions. */
   sentBytes: number;
-  /** True once the last message, which has the head, was sent. */
+  /** True once the last message, which contains the checkpoint metadata, has been sent. */
   isFullySent: boolean;
-  /** When to ask the member how far it is, and how long to wait before the question after that. */
   nextProbeAt: number;
   probeBackoff_ms: number;
   lastAckAt: number;
 }
 
 export class SnapshotSender {
-  /** Snapshots that were installed, and that failed, since this node was started. */
   sentCount = 0;
   failedCount = 0;
-  /** Bytes of rows sent. */
   sentBytes = 0;
   readonly #store: StateStore;
   readonly #host: SnapshotSenderHost;
-  /** By group and member. */
+  /** The active transfers, keyed by Raft group and member. */
   readonly #transfers = new Map<string, OutgoingSnapshot>();
   #lastTransferId = 0;
-  /** Bytes that may be sent now, and when that was last updated. */
+  /** The rate limiter's token bucket: the number of bytes that can be sent now. */
   #allowance = 0;
   #refilledAt = 0;
 
@@ -95,22 +82,20 @@ export class SnapshotSender {
     this.#host = host;
   }
 
-  /** Number of running transfers. */
   get activeCount(): number {
     return this.#transfers.size;
   }
 
-  /** Messages of rows on their way. */
   get chunksInFlight(): number {
     return [...this.#transfers.values()].reduce((sum, { unacknowledged }) => sum + unacknowledged.length, 0);
   }
 
-  /** Members that are being sent a snapshot of the group, sorted. */
+  /** Returns the members to which a snapshot of the Raft group is being sent, sorted. */
   recipients(group: GroupId): NodeId[] {
     return [...this.#transfers.values()].flatMap((transfer) => (transfer.group === group ? [transfer.to] : [])).sort();
   }
 
-  /** The entry behind which the log of a group is still needed for snapshots that are being sent; Infinity when there are none. */
+  /** Returns the index after which active snapshot transfers still need the group's log, or Infinity if none do. */
   retainedIndex(group: GroupId): number {
     let index = Number.POSITIVE_INFINITY;
     for (const transfer of this.#transfers.values())
@@ -118,7 +103,7 @@ export class SnapshotSender {
     return index;
   }
 
-  /** A member needs a snapshot, or is connected again while one was being sent. */
+  /** Starts sending a snapshot to a member, or repeats the offer of an active transfer (after a reconnect). */
   start(group: GroupId, to: NodeId, isRebuild = false): void {
     const existing = this.#transfers.get(transferKey(group, to));
     if (existing !== undefined) {
@@ -164,8 +149,8 @@ export class SnapshotSender {
       return;
     }
     const newlyAcked = received - transfer.ackedChunks;
-    // An older acknowledgement may arrive after a newer one. But an answer to an offer that tells less than before means that the member was restarted and has
-    // lost what it had.
+    // An old ack can arrive after a newer one. But if the response to an offer reports less progress than before, the
+    // member has restarted and lost the chunks.
     if (state === SNAPSHOT_STATE.coming && newlyAcked < 0 && !again) return;
     if (state === SNAPSHOT_STATE.declined || newlyAcked < 0 || newlyAcked > transfer.unacknowledged.length) {
       this.#fail(transfer);
@@ -182,13 +167,13 @@ export class SnapshotSender {
     if (again) for (const message of transfer.unacknowledged) this.#host.send(from, message);
   }
 
-  /** This node no longer leads the group. */
+  /** Aborts the Raft group's transfers, except those for rebuilds. */
   onLeadershipLost(group: GroupId): void {
     for (const transfer of [...this.#transfers.values()])
       if (transfer.group === group && !transfer.isRebuild) this.#abort(transfer);
   }
 
-  /** Sends what may be sent now. Returns when to call it again, monotonic ms. */
+  /** Sends what the rate limit and the windows allow. Returns the monotonic time at which the next call is due. */
   onIterationEnd(): number {
     if (this.#transfers.size === 0) return Number.POSITIVE_INFINITY;
     const now = this.#host.now();
@@ -218,7 +203,7 @@ export class SnapshotSender {
     for (const transfer of [...this.#transfers.values()]) this.#remove(transfer);
   }
 
-  // True when only the limit on bytes a second kept it from sending more.
+  // Returns true if only the rate limit prevented sending more chunks.
   #sendChunks(transfer: OutgoingSnapshot): boolean {
     const { id, group, to, chunker, unacknowledged } = transfer;
     while (transfer.isOfferAccepted && !transfer.isFullySent && unacknowledged.length < CHUNKS_IN_FLIGHT_MAX) {

@@ -1,6 +1,6 @@
 /**
- * The archive of a restore, which reads it twice: to check it, and to write its contents. A pipe can be read only once,
- * so the first pass copies it to a file that has no name and therefore cannot outlive the process.
+ * The archive for a restore, which reads it twice: to verify it and to write its contents. A pipe can be read only
+ * once, so the first pass copies it to an unlinked file, which cannot outlive the process.
  */
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
@@ -12,13 +12,13 @@ import { describeSystemError } from '../../protocol/system-message.js';
 const READ_BUFFER_BYTES = 1 << 20;
 
 export class BackupSource {
-  /** For messages. */
+  /** The archive's name in error messages. */
   readonly name: string;
-  /** The size of the archive, once a pass has ended. */
+  /** The size of the archive, valid once a pass has ended. */
   bytes = 0;
   readonly #path: string;
   readonly #spoolDirectory: string;
-  /** The archive itself if it is a regular file, or else its copy. Null before the first pass. */
+  /** The archive itself if it is a regular file, and otherwise its copy. Null before the first pass. */
   #seekableFile: FileHandle | null = null;
 
   constructor(path: string, spoolDirectory: string) {
@@ -27,7 +27,7 @@ export class BackupSource {
     this.#spoolDirectory = spoolDirectory;
   }
 
-  /** A pass can begin only after the previous one has ended. @throws ConcordError LOCAL_FILE */
+  /** Reads the archive in one pass. Passes must not overlap. @throws ConcordError LOCAL_FILE */
   async *records(): AsyncGenerator<BackupRecord, void, undefined> {
     const buffers = this.#readBuffers();
     try {
@@ -91,7 +91,7 @@ export class BackupSource {
   }
 }
 
-/** `start`: the offset of the first byte, or null for a pipe. */
+/** `start` is the offset of the first byte, or null for a pipe. */
 async function* readFileBuffers(handle: FileHandle, start: number | null): AsyncGenerator<Buffer, void, undefined> {
   const buffer = Buffer.allocUnsafeSlow(READ_BUFFER_BYTES);
   for (let position = start; ; ) {

@@ -1,4 +1,4 @@
-/** Starts a node from its data folder: reads its identity, opens its data, then makes the node itself. */
+/** Boots a node from its data directory: reads its identity, opens its data and constructs the `Node`. */
 import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { allGroupNames } from '../../protocol/groups.js';
@@ -15,29 +15,27 @@ import { IdentityWriter } from './identity-keeper.js';
 import { openData } from './open-data.js';
 import { type LoadedIdentity, loadIdentity, startError } from './own-identity.js';
 
-/** Everything that a node is told when it starts. */
 export interface BootOptions extends Omit<NodeOptions, 'identity' | 'initialMembers'> {
   readonly cluster: string;
   /** The addresses of all initial members, including this node. Empty for a node that joins a cluster. */
   readonly members: ReadonlyMap<string, string>;
-  /** The number of shards of a new cluster. */
+  /** The number of shards, used only for a new cluster. */
   readonly shards: number;
-  /** Length of a log segment, bytes. */
   readonly segment_bytes: number;
-  /** What was found damaged by an earlier node in this process. */
+  /** Corruption that an earlier instance of the node found in this process. */
   readonly damaged?: readonly Damage[];
 }
 
-/** Events for the code that boots a node. The identity is kept here. */
+/** Callbacks for the code that boots a node. `bootNode` persists the identity itself. */
 export interface BootHandlers extends Pick<NodeHandlers, 'event'> {
   /**
-   * The node cannot go on. If `isDamage(error)`, all its files are closed, and data that must not be read again was set aside (`damaged`): another start
-   * repairs the node, if there are other members to refill from.
+   * The node cannot continue. If `isCorruption(error)`, its files are closed and `damaged` names any data that was
+   * quarantined. Booting again then repairs the node, provided it has peers to resync from.
    */
   fatal(error: Error, damaged: Damage | null): void;
 }
 
-/** Opens the data folder and makes the node, which still has to be started. Fails when the folder cannot be used. */
+/** Opens the data directory and constructs the node without starting it. Fails if the directory is unusable. */
 export function bootNode(
   env: Environment,
   options: BootOptions,
@@ -69,7 +67,7 @@ function openNode(
     hasFailed = true;
     const quarantineAndReport = () =>
       identityWriter.close(() => prepareRepair(env, data, error, event, (damaged) => handlers.fatal(error, damaged)));
-    // Data that is to be set aside must not be open. End the opening too, since it was this error that stopped it and nothing worse.
+    // Close the data before quarantining it. Also finish the open attempt, because it ended in an error, not a crash.
     if (node !== null && isCorruption(error))
       node.halt(() => {
         if (openAttempt === null) quarantineAndReport();
@@ -100,7 +98,7 @@ function openNode(
         { event, fatal, saveIdentity, onStateLoaded: onLoaded },
       );
     } catch (error) {
-      // The data on the disk contradicts itself, so the core refuses to begin with it.
+      // The consensus core throws if the data on disk is inconsistent.
       fatal(error as Error);
       return;
     }
@@ -108,12 +106,12 @@ function openNode(
   });
 }
 
-/** True when data on the node's disk is damaged, or is an older copy. */
+/** True if the node's data is corrupt or is an older copy. */
 export function isCorruption(error: Error): boolean {
   return error instanceof OlderCopyError || (error as FileError).code === 'ROT';
 }
 
-/** Prepares a repair. Damaged rows of the state store are found only when they are read, so the store is set aside: the next start must not read them again. */
+/** Marks all groups for repair, and quarantines a corrupt state store so that the next boot does not read it again. */
 function prepareRepair(
   env: Environment,
   data: string,
@@ -122,7 +120,7 @@ function prepareRepair(
   done: (damaged: Damage | null) => void,
 ): void {
   const { path = '' } = error as FileError & { path?: string };
-  // Opening the log finds the damage again.
+  // A corrupt log needs no action here, because opening the log detects the corruption again.
   if (!isCorruption(error) || path.startsWith(`${data}/log/`)) {
     done(null);
     return;
@@ -133,7 +131,7 @@ function prepareRepair(
     const starts = isRollback ? bootIdsAfterRollback(identity.starts, env.random) : identity.starts;
     writeIdentity(env.files, data, { ...identity, starts, repairing: allGroupNames(identity.shards) }, (writeError) => {
       if (writeError !== null) return done(null);
-      // Everything in an older copy is true; only later data is missing.
+      // An older copy is valid and only lacks later data, so nothing is quarantined.
       if (isRollback) {
         event('damaged', { part: 'folder', error: error.message });
         done(null);
@@ -158,7 +156,7 @@ function checkInitialMembers(
     return configured === ''
       ? startError(`${data} is empty: list the initial members with --peers, or an existing member with --join`)
       : null;
-  // With fewer members, a majority of them could be too small.
+  // The configured members must match, because a majority of a shorter list could be too small.
   if (configured === '' || firstMembers === configured) return null;
   return new ConcordError(
     'BAD_CONFIG',

@@ -1,6 +1,7 @@
 /**
- * The certificate files of a node. They are read again every minute, because they are renewed by replacing the files one after the other. Until the new files
- * fit together, the old ones stay in use. Where the cluster has made its certificate itself, the node replaces the files too, when an operator renews it.
+ * Reloads a node's certificate files every minute, because rotation replaces them one at a time. The old files stay in
+ * use until the new ones match each other. If the cluster generated its own certificate, the node also replaces the
+ * files itself when an operator renews it.
  */
 import { randomBytes } from 'node:crypto';
 import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
@@ -23,18 +24,18 @@ import type { NodeCertificate } from '../world/world.js';
 
 const RELOAD_INTERVAL_MS = 60_000;
 const CLOCK_MARGIN_MS = 100;
-/** An answer has gone out by then. */
+/** Time for the response to a certificate replacement to be sent, before untrusted connections are closed. */
 const DISCONNECT_DELAY_MS = 1000;
-/** In this order each file can be replaced alone: at every moment the three fit together. */
+/** Replacing the files in this order keeps the three consistent with each other at every moment. */
 const PEM_FILE_NAMES = ['ca', 'cert', 'key'] as const;
 
 export interface CertificateHandlers {
   onChanged(credentials: Credentials, previous: Credentials): void;
-  /** The files are unusable, and the previous certificate stays in use. Called once for each cause. */
+  /** The files are unusable, so the previous certificate stays in use. Called once for each cause. */
   onInvalid(error: Error): void;
 }
 
-/** Reads and validates the files; null if the node has none, and its paths are ''. @throws ConcordError BAD_CONFIG */
+/** Reads and validates the files. Returns null if the paths are ''. @throws ConcordError BAD_CONFIG */
 export async function readCertificates(paths: CertificatePaths): Promise<Credentials | null> {
   if (paths.cert === '') return null;
   try {
@@ -44,14 +45,14 @@ export async function readCertificates(paths: CertificatePaths): Promise<Credent
   }
 }
 
-/** Imports TLS only here, so that a node without a certificate starts without it. */
+/** Imports TLS lazily, so that a node without a certificate never loads it. */
 async function validateCredentials(credentials: Credentials): Promise<Credentials> {
   const { checkCredentials } = await import('../../protocol/tls/self-check.js');
   await checkCredentials(credentials);
   return credentials;
 }
 
-/** The next time after `now` at which a certificate in the files becomes valid or expires, ms since 1970. */
+/** Returns the next time after `now` at which a certificate becomes valid or expires, in ms since 1970. */
 function nextValidityChange({ cert, ca }: PemFiles, now: number): number {
   const times = extractCertificates(cert + ca).flatMap((certificate) => [
     validFromMs(certificate),
@@ -60,20 +61,19 @@ function nextValidityChange({ cert, ca }: PemFiles, now: number): number {
   return Math.min(...times.filter((time) => time > now));
 }
 
-/** The certificate of a running node: what its network shows, and the files that say so. */
 export class CertificateReloader implements NodeCertificate {
   readonly #paths: CertificatePaths;
   readonly #network: TlsNetwork;
   readonly #handlers: CertificateHandlers;
   #reloadError: string | null = null;
-  /** When the files in use must be evaluated again although they have not changed, ms since 1970. */
+  /** When the current files must be validated again even if unchanged, in ms since 1970. */
   #revalidate_at: number;
   readonly #previousRoots = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
   /** Checks and replacements run one at a time, so that an older result never overwrites a newer one. */
   #queue: Promise<unknown> = Promise.resolve();
 
-  /** Checks the files regularly, as long as the process lives. */
+  /** Starts checking the files periodically, for the lifetime of the process. */
   constructor(paths: CertificatePaths, network: TlsNetwork, handlers: CertificateHandlers) {
     this.#paths = paths;
     this.#network = network;
@@ -102,7 +102,7 @@ export class CertificateReloader implements NodeCertificate {
     return this.#reloadError;
   }
 
-  /** Checks the files now. Never rejects. */
+  /** Checks the certificate files now. Never rejects. */
   reload(): Promise<void> {
     return this.#enqueue(() => this.#reloadNow());
   }
@@ -137,10 +137,10 @@ export class CertificateReloader implements NodeCertificate {
     this.#schedule(next_at > now ? next_at : Number.POSITIVE_INFINITY);
   }
 
-  /** Checks again in a minute, or at `time` if that is sooner. */
+  /** Schedules the next check in a minute, or at `time` if that is sooner. */
   #schedule(time: number): void {
     clearTimeout(this.#timer);
-    // OpenSSL's clock has whole seconds, and can lag behind `Date.now`.
+    // OpenSSL's clock has a resolution of one second, and can lag behind `Date.now`.
     const delay_ms = Math.min(RELOAD_INTERVAL_MS, Math.max(0, time - Date.now()) + CLOCK_MARGIN_MS);
     this.#timer = setTimeout(() => void this.reload(), delay_ms).unref();
   }
@@ -159,7 +159,7 @@ export class CertificateReloader implements NodeCertificate {
     this.#enqueue(() => this.#replace(files)).then(
       () => {
         done(null);
-        // The answer goes out first: whoever has asked may have shown the certificate that is forgotten by now.
+        // Let the response go out first, because the caller may have connected with the certificate just replaced.
         setTimeout(() => this.#network.disconnectUntrustedPeers(), DISCONNECT_DELAY_MS).unref();
       },
       (error: unknown) => done(error instanceof ConcordError ? error : this.#toWriteError(error)),
@@ -167,7 +167,7 @@ export class CertificateReloader implements NodeCertificate {
   }
 
   async #replace(files: PemFiles): Promise<void> {
-    // Before anything is replaced: of three files that cannot be, none shall be.
+    // Check write access first, so that either all three files are replaced or none.
     await Promise.all(PEM_FILE_NAMES.map((name) => access(dirname(this.#paths[name]), constants.W_OK)));
     try {
       await validateCredentials(parseCredentials(files, this.name));
@@ -196,7 +196,7 @@ export class CertificateReloader implements NodeCertificate {
   }
 }
 
-/** Replaces a file in one step. Who may read it stays the same. */
+/** Replaces a file atomically and keeps its permissions. */
 async function replaceFile(path: string, text: string): Promise<void> {
   const { mode } = await stat(path);
   const temporary = `${path}.${randomBytes(4).toString('hex')}`;
@@ -215,16 +215,13 @@ async function replaceFile(path: string, text: string): Promise<void> {
   }
 }
 
-/** From now on no power cut brings an older file back. */
+/** Makes renames in the directory survive a power failure. */
 async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r');
   await directory.sync().finally(() => directory.close());
 }
 
-/**
- * Returns the log fields that list the users who cannot connect after a change of CA, or null if all users can.
- * A secret with no recorded CA is assumed to belong to the previous CA.
- */
+/** Lists the users that a CA change locks out, or null. A secret with no recorded CA counts as the previous CA's. */
 export function describeLockout(
   current: Credentials,
   previous: Credentials,

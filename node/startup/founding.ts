@@ -1,19 +1,18 @@
 /**
- * Keeps a node with an empty data directory from bootstrapping its cluster a second time. The Raft handshake protects a
- * cluster with several first members (network/bootstrap.ts). A node that bootstraps alone needs no other node's consent,
- * so the evidence of its first start must be outside the data directory.
+ * Keeps a node with an empty data directory from bootstrapping its cluster a second time. The peer handshake protects a
+ * cluster with several initial members. A node that bootstraps alone needs no consent, so the evidence of its first
+ * start must be outside the data directory.
  */
 import { appendFileSync, existsSync, readFileSync, statSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeConfig, ResolvedConfig } from '../config.js';
 import { identityPath } from '../storage/identity.js';
 
-/** The start of a settings file from `concord-node setup`. Release 0.2.0 wrote it too, but no `bootstrap: false`. */
+/** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
 export const SETUP_HEADER = '# Written by `concord-node setup`.';
 
 type NodeLocation = Pick<NodeConfig, 'id' | 'data'>;
 
-/** True if starting with these settings would bootstrap a cluster, or take part in its bootstrap. */
 export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
   return (peers.has(id) || from !== '') && !existsSync(identityPath(data));
 }
@@ -34,7 +33,7 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
   }
 }
 
-/** The error of a node that has lost its data. `evidence` says why the node is not new. */
+/** Creates the error for a node that has lost its data. `evidence` states why the node cannot be new. */
 export function lostDataError({ id, data }: NodeLocation, evidence: string, advice?: string): ConcordError {
   const lines = [
     `${id} has no data in ${data}, and ${evidence}. If its disk is not mounted, mount it. If the data is lost:`,
@@ -54,10 +53,7 @@ export function explainLostData(error: Error, location: NodeLocation): Error {
   return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }
 
-/**
- * Records beside the backup that this node was restored from it, in case `from` stays in the settings.
- * Returns false if the record cannot be written, as on a read-only volume.
- */
+/** Records the restore next to the backup, in case `from` stays configured. Returns false if it cannot write. */
 export function recordRestore(config: NodeLocation & Pick<NodeConfig, 'from'>): boolean {
   try {
     // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
@@ -82,7 +78,7 @@ function restoreRecordLine({ id, data }: NodeLocation): string {
   return `${JSON.stringify({ id, data })}\n`;
 }
 
-/** Reads a regular file. Returns '' for anything else, because reading a pipe could block. */
+/** Returns '' unless the path is a readable regular file, because reading a pipe could block. */
 function readIfPossible(path: string): string {
   try {
     return statSync(path).isFile() ? readFileSync(path, 'utf8') : '';

@@ -1,10 +1,9 @@
-/** Saves the identity of a running node whenever it changes: one write after the other, waiting for room when the disk is full. */
+/** Persists a running node's identity whenever it changes. Writes run one at a time and wait if the disk is full. */
 import type { Timer } from '../../protocol/env.js';
 import type { NodeHandlers } from '../node-options.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import { type Environment, isOutOfSpace } from '../world/world.js';
 
-/** Delay before another attempt while the disk is full, ms. */
 const DISK_FULL_RETRY_MS = 1000;
 
 type IdentityWriterHandlers = Pick<NodeHandlers, 'event' | 'fatal'>;
@@ -13,7 +12,7 @@ export class IdentityWriter {
   readonly #env: Environment;
   readonly #directory: string;
   readonly #handlers: IdentityWriterHandlers;
-  /** Identities that wait to be saved. Only the newest one has to be written. */
+  /** Identities that are not yet durable. Only the newest has to be written. */
   #pending: { readonly identity: Identity; readonly done: () => void }[] = [];
   #state: 'idle' | 'writing' | 'full' | 'closed' = 'idle';
   #retryTimer: Timer | null = null;
@@ -25,13 +24,13 @@ export class IdentityWriter {
     this.#handlers = handlers;
   }
 
-  /** Calls `done` once this identity, or a newer one, is durable. While the disk is full, that waits for room. */
+  /** Calls `done` once this identity or a newer one is durable. Waits for space if the disk is full. */
   persist(identity: Identity, done: () => void): void {
     this.#pending.push({ identity, done });
     if (this.#state === 'idle') this.#write();
   }
 
-  /** Writes nothing more. Calls `done` when a running write is over. */
+  /** Stops writing, and calls `done` once the write in progress has finished. */
   close(done: () => void): void {
     const isWriting = this.#state === 'writing';
     this.#state = 'closed';

@@ -1,7 +1,7 @@
 /**
- * Makes a node a member of an existing cluster. It draws its incarnation, asks any member to be admitted, and is told the other members. The rest happens by
- * itself: the cluster connects to the node, sends it the log, and moves shards to it. If the node is killed at any moment, its next start goes on from there,
- * because its identity is saved before others learn of it.
+ * Joins a node to an existing cluster. The node generates its incarnation, asks any member to admit it, and receives
+ * the member list. The cluster then connects to it, sends it the log and moves shards to it. A node that is killed at
+ * any point resumes on its next start, because its identity is durable before any peer learns it.
  */
 
 import { connect } from '../../protocol/client/index.js';
@@ -13,31 +13,30 @@ import { type Identity, writeIdentity } from '../storage/identity.js';
 import type { Environment } from '../world/world.js';
 import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentity } from './own-identity.js';
 
-/** Longest wait for the answer, ms: the cluster may be busy with an election, or with another member. */
+/** The cluster may be busy with an election or another membership change, so the timeout is long. */
 const JOIN_TIMEOUT_MS = 60_000;
-/** Longest wait for a connection, ms: the members may be starting at the same time. */
+/** The members may be starting at the same time as the joining node, so the timeout is long. */
 const CONNECT_TIMEOUT_MS = 20_000;
 
-/** The node that joins, and the members that it asks. */
 export interface JoinOptions extends IdentityOptions {
-  /** The address at which it will listen. The others connect to it, unless `advertise` names another one. */
+  /** The joining node's listen address. Peers connect to it unless `advertise` is set. */
   readonly listen: string;
   readonly advertise?: string;
-  /** Addresses of one or more members. */
+  /** Addresses of one or more existing members. */
   readonly join: readonly string[];
 }
 
 /**
- * Makes the node a member. Does nothing if it is one already. Afterwards it can be booted without a list of members.
- * @throws ConcordError START_FAILED, or the reason why the cluster refuses it
+ * Makes the node a member, unless it already is one. It can then be booted without a list of members.
+ * @throws ConcordError START_FAILED, or the error with which the cluster rejects the node
  */
 export async function join(env: Environment, options: JoinOptions): Promise<void> {
   const loaded = await fromCallbackNonNull<LoadedIdentity>((done) => loadIdentity(env, options, done));
-  // Save the identity before others learn of it.
+  // Persist the identity before any peer learns it.
   const identity = loaded.stored ?? loaded.identity;
   if (loaded.stored === null)
     await fromCallback<Identity | null>((done) => persistIdentity(env.files, options.data, loaded, done));
-  // A member must not wait for the cluster, which may need it for a majority. It reports a new address once it runs.
+  // An existing member must not wait for the cluster, which may need it for a quorum. It reports a new address later.
   if (!isComplete(identity)) await requestAdmission(env, options, identity);
 }
 
@@ -81,12 +80,11 @@ function withMembership(identity: Identity, value: unknown): Identity {
   }
 }
 
-/** The result of a call with a callback. */
 export function fromCallback<T>(call: (done: (error: Error | null, value: T) => void) => void): Promise<T> {
   return new Promise((resolve, reject) => call((error, value) => (error === null ? resolve(value) : reject(error))));
 }
 
-/** Like `called`, for a call whose value is null only if it fails. */
+/** Like `fromCallback`, for a call whose value is null only if it fails. */
 export function fromCallbackNonNull<T>(
   call: (done: (error: Error | null, value: T | null) => void) => void,
 ): Promise<T> {

@@ -1,11 +1,11 @@
-/** Keeps the file of member addresses up to date: see protocol/member-addresses.ts. */
+/** Keeps the file of member addresses (`MEMBER_ADDRESSES_FILE`) up to date. */
 import { chmod, rename, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
 
-/** The log events after which the members or their addresses can differ. */
+/** The log events after which the members or their addresses may have changed. */
 const MEMBERSHIP_EVENTS: ReadonlySet<string> = new Set(['member', 'peer up', 'peer down']);
-/** Events come in bursts, and some precede the change that they announce. */
+/** Writes are delayed because events come in bursts, and some precede the change that they announce. */
 const WRITE_DELAY_MS = 200;
 
 export class MemberAddressWriter {
@@ -31,12 +31,12 @@ export class MemberAddressWriter {
     }, WRITE_DELAY_MS).unref();
   }
 
-  /** Never rejects: the node does not need the file, and the next event retries. */
+  /** Never rejects, because the node does not need the file and the next event retries the write. */
   async write(): Promise<void> {
     try {
       const addresses = this.#addresses();
       const text = addresses.map((address) => `${address}\n`).join('');
-      // A node that has lost its data knows only itself, and must not erase the others.
+      // A node that has lost its data knows only its own address, and must not erase those of its peers.
       if (addresses.length < 2 || text === this.#lastWritten) return;
       const temporary = `${this.#file}.draft`;
       await writeFile(temporary, text);

@@ -1,6 +1,7 @@
 /**
- * What changes in the state of a group when a new cluster begins with it. The old cluster may live on, and so may programs that knew it: nothing that they
- * remember may fit here. So all numbers that clients are given go on far behind those that the old cluster can have given since the backup. Pure.
+ * Pure transformations of a Raft group's state for a new cluster that starts from a backup. The old cluster and its
+ * clients may still be running, and nothing that they remember must be valid here. All numbers that clients see
+ * therefore jump far past any that the old cluster can have issued since the backup.
  */
 import { decode, encode } from '../../protocol/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -17,25 +18,23 @@ import { SESSION_ROW } from '../services/sessions.js';
 import { numberRow, type RowCodec } from '../services/stored-table.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 
-/** How far logs and counters leap: at 50,000 a second the old cluster would need 700 days. */
+/** How far log indexes and counters jump. At 50,000 per second, the old cluster would need about 250 days. */
 export const RESTORE_JUMP = 2 ** 40;
 
-/** The new cluster and its only node. */
 export interface NewCluster {
-  /** With its digest. */
+  /** The cluster's name, including its digest. */
   readonly cluster: string;
   readonly node: string;
   readonly address: string;
   readonly incarnation: string;
-  /** The index of the new head of `c`. Tokens are indexes of `c`, so every token of the old cluster is below it. */
+  /** The index of the new checkpoint of `c`. Fencing tokens are indexes of `c`, so all old tokens are lower. */
   readonly lowestToken: number;
 }
 
 export type EncodedRow = readonly [key: Buffer, value: Buffer];
-/** Gets a row without the name of its table; null drops it. */
+/** Transforms a row, whose key has no table prefix. Returns null to drop the row. */
 type RowTransform = (key: Buffer, value: Buffer) => EncodedRow | null;
 
-/** The head of the group's first checkpoint. */
 export function newCheckpointMetadata(
   metadata: CheckpointMetadata,
   { node }: NewCluster,
@@ -46,12 +45,12 @@ export function newCheckpointMetadata(
     space,
     index: metadata.index + RESTORE_JUMP,
     configuration: { voters: [node], outgoing: [], learners: [] },
-    // That of the floor.
+    // The `floor` row that a restore writes requires the newest row version.
     rows: ROWS_VERSION.newest,
   };
 }
 
-/** Rows that the group has before those of the backup, which may replace them. */
+/** Default rows that are written before the backup's rows, which can overwrite them. */
 export function* initialRows(
   group: string,
   { node, address, incarnation, lowestToken }: NewCluster,
@@ -67,15 +66,15 @@ export function* initialRows(
 }
 
 /**
- * The rows of a shard that the backup lacks. Its message ids and key versions are unknown, and include a leap for each
- * earlier restore. So does the index of `c`, which is why the new ones begin at `lowestToken`.
+ * The rows of a shard that is missing from the backup. Its message IDs and key versions are unknown, and include one
+ * jump per earlier restore. The index of `c` includes those jumps too, so the new numbers begin at `lowestToken`.
  */
 export function* emptyShardRows({ lowestToken }: NewCluster): IterableIterator<EncodedRow> {
   yield tableRow('floor', stringKey.encode('floor'), encode(lowestToken));
   yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
-/** Returns what becomes of each row of a group; null: it is dropped. `index`: that of the new head. */
+/** Returns a function that transforms each row, or drops it with null. `index` is that of the new checkpoint. */
 export function createRowTransform(
   cluster: NewCluster,
   index: number,
@@ -91,15 +90,15 @@ export function createRowTransform(
       changedIndex: index,
     })),
     'cluster.members': () => null,
-    // Each node of the new cluster reports its own zone. The replication factor is in the facts, and stays.
+    // Each node of the new cluster reports its own zone. The replication factor is kept, in the `cluster` row.
     'cluster.zones': () => null,
     'cluster.shards': mapRowValue(stringKey, PLACEMENT_ROW, ({ group, epoch }) => {
       return { group, replicas: [node], leader: '', epoch: epoch + 1, settled: true };
     }),
-    // The leader ends them at once, with all that they hold.
+    // With a TTL of 0, the leader immediately expires the old sessions and releases what they hold.
     sessions: mapRowValue(numberKey, SESSION_ROW, (session) => ({ ...session, ttl_ms: 0 })),
-    // `c` derives its fence floor from the held locks, and a client that joins a shared lock gets the present token.
-    // Neither may depend on how soon the old sessions end.
+    // `c` derives its lowest valid fencing token from the held locks, and a client that joins a shared lock gets the
+    // lock's current token. Neither must depend on how soon the old sessions expire.
     locks: mapRowValue(stringKey, LOCK_ROW, (lock) => ({ ...lock, token: lowestToken })),
     'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
     files: mapRowValue(stringKey, FILE_ROW, ({ versions, removed, removedAt }) => ({
@@ -119,7 +118,7 @@ export function createRowTransform(
     const nameEnd = key.indexOf(0);
     const table = key.toString('utf8', 0, nameEnd);
     const transform = Object.hasOwn(transforms, table) ? transforms[table] : undefined;
-    // The empty key has the number of rows, which stays the same.
+    // A table's empty key stores its row count, which does not change.
     if (transform === undefined || nameEnd === key.length - 1) return [key, value];
     const row = transform(key.subarray(nameEnd + 1), value);
     return row && tableRow(table, ...row);

@@ -1,6 +1,6 @@
 /**
- * Opens the state store and the log of a node. Damaged data is set aside and begun anew; then the node has no vote and refills from the others (repair.ts).
- * That a repair is needed is recorded before anything is set aside.
+ * Opens a node's state store and write-ahead log. Corrupt data is quarantined and recreated empty, and the node then
+ * resyncs from its peers without voting. The need for a repair is persisted before anything is quarantined.
  */
 import { basename } from 'node:path';
 import { allGroupNames } from '../../protocol/groups.js';
@@ -18,23 +18,22 @@ import type { Callback, Environment, FileError } from '../world/world.js';
 import { type LoadedIdentity, persistIdentity } from './own-identity.js';
 import { undoQuarantine } from './reinstate.js';
 
-/** How the data is opened. */
 export interface OpenDataOptions {
-  /** The data folder of the node. */
+  /** The node's data directory. */
   readonly data: string;
   readonly segment_bytes: number;
   readonly event: (event: string, fields: Readonly<Record<string, unknown>>) => void;
   readonly fatal: (error: Error) => void;
 }
 
-/** The opened data, and the identity of the node after a possible repair. */
+/** The opened data, and the node's identity, whose `repairing` list reflects any quarantine. */
 export interface OpenedData extends RecoveredStorage {
   readonly identity: Identity;
-  /** Has to be ended once the rows of the state store have been read. */
+  /** Must be finished once the state store's rows have been loaded. */
   readonly openAttempt: StoreOpenAttempt;
 }
 
-/** Saves the identity, and opens the state store and the log. Fails when they are damaged and there are no others to refill from, or for any other reason. */
+/** Persists the identity and opens the state store and log. Corruption is fatal only if the node cannot resync. */
 export function openData(
   env: Environment,
   loaded: LoadedIdentity,
@@ -51,7 +50,7 @@ export function openData(
   });
 }
 
-/** Most parts that are set aside in one start: afterwards there is nothing left that could be damaged. */
+/** Maximum number of quarantines in one start. After the state store and the log, nothing old is left. */
 const QUARANTINES_MAX = 2;
 
 class DataOpener {
@@ -60,10 +59,10 @@ class DataOpener {
   readonly #done: Callback<OpenedData | null>;
   readonly #quarantined: Damage[] = [];
   #identity: Identity;
-  /** The result of saving the identity and making a new log, which runs while the state store is opened; undefined until then. */
+  /** Result of persisting the identity and creating a new log while the store opens. Undefined until complete. */
   #persistError: FileError | null | undefined;
   #onPersisted: (() => void) | null = null;
-  /** The log of a new folder. */
+  /** The log that was created for an empty data directory. */
   #newLog: OpenedLog<RecoveredEntryBatch> | null = null;
 
   constructor(env: Environment, loaded: LoadedIdentity, options: OpenDataOptions, done: Callback<OpenedData | null>) {
@@ -77,7 +76,7 @@ class DataOpener {
     };
     persistIdentity(env.files, options.data, loaded, (error, identity) => {
       this.#identity = identity ?? this.#identity;
-      // In an empty folder there is no checkpoint for which the log would have to wait.
+      // An empty data directory has no checkpoints, so the log can be created without waiting for the state store.
       if (error === null && loaded.stored === null)
         this.#openLogWith(new Map(), (logError, newLog) => {
           this.#newLog = newLog;
@@ -87,7 +86,7 @@ class DataOpener {
     });
   }
 
-  /** Waits until the identity is saved, because all further steps depend on it. */
+  /** Waits until the identity is durable, because all further steps depend on it. */
   #afterPersisted(next: () => void, fail: (error: FileError) => void): void {
     if (this.#persistError === undefined) this.#onPersisted = () => this.#afterPersisted(next, fail);
     else if (this.#persistError === null) next();
@@ -100,7 +99,7 @@ class DataOpener {
     beginOpenAttempt(files, directory, (guardError, openAttempt) => {
       if (guardError !== null || openAttempt === null) return this.#fail(guardError);
       if (!openAttempt.needsInspection) return this.#openStore(directory, openAttempt);
-      // The last attempts may have been ended from outside: power cuts and kills say nothing about the state store.
+      // Inspect the store before blaming it, because kills or power failures may have ended the earlier attempts.
       stores.verify(directory, (error, isIntact) => {
         if (error !== null) return openAttempt.finish(() => this.#fail(error));
         if (isIntact) return this.#openStore(directory, openAttempt);
@@ -154,12 +153,12 @@ class DataOpener {
           ? this.#startRepair('log', error, openAttempt)
           : openAttempt.finish(() => this.#fail(error)),
       );
-    // Check before opening the log, because opening would begin a new one.
+    // Check for a missing log before opening it, because opening would create a new one.
     files.list(directory, (listError, names) => {
       if (listError !== null && listError.code !== 'ENOENT') return abort(listError);
       const isMissing = listError !== null || !names.some((name) => parseSegmentName(name)?.isComplete === true);
       const { bootstrapped, repairing, shards } = this.#identity;
-      // A log that was set aside is missing too.
+      // A missing log is expected only if it was quarantined, in which case all groups are under repair.
       if (isMissing && bootstrapped && repairing.length < allGroupNames(shards).length)
         return abort(new StorageError('ROT', directory, 0, 'the log is missing or empty'));
       let checkpoints: OpenedData['checkpointMetadata'];
@@ -193,7 +192,7 @@ class DataOpener {
 
   #quarantine(part: Damage['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
     const { data, event } = this.#options;
-    // A node that was never a member has promised nothing, so it needs no repair. And a node without others has nobody to refill from: its data is lost.
+    // No repair is possible for a node that has never been a member, or that has no peers to resync from.
     const hasNoPeers = Object.keys(this.#identity.members).length === 0;
     if (!this.#identity.bootstrapped || hasNoPeers || this.#quarantined.length === QUARANTINES_MAX) {
       this.#fail(error);

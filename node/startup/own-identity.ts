@@ -1,4 +1,4 @@
-/** Finds out the identity of a node: the one in its data folder, or a new one for an empty folder. */
+/** Determines a node's identity at startup: the one in its data directory, or a new one if the directory is empty. */
 import { dirname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { clusterName } from '../network/bootstrap.js';
@@ -9,23 +9,22 @@ import { type Callback, type Environment, type FileSystem, isOutOfSpace } from '
 
 const MISSING_IDENTITY_ADVICE = 'restore that file, or add the node again as a new member';
 
-/** What a node is told about itself when it is started. */
 export interface IdentityOptions {
   readonly id: string;
   readonly cluster: string;
-  /** Absolute path of the data folder. */
+  /** Absolute path of the data directory. */
   readonly data: string;
 }
 
-/** The identity for the start that begins. It is not saved yet. */
+/** A node's identity for the current start, before it is persisted. */
 export interface LoadedIdentity {
-  /** With the name of this start. */
+  /** Includes the boot ID of the current start. */
   readonly identity: Identity;
-  /** As it was found in the folder; null when the folder is empty, and the identity is new. */
+  /** The identity that was on disk, or null if the data directory is empty. */
   readonly stored: Identity | null;
 }
 
-/** Reads the identity in a node's data folder, or draws a new one. Fails with ConcordError BAD_CONFIG when the folder belongs to another node. */
+/** Reads or generates the identity. Fails with ConcordError BAD_CONFIG if the directory belongs to another node. */
 export function loadIdentity(env: Environment, options: IdentityOptions, done: Callback<LoadedIdentity | null>): void {
   const { files, random } = env;
   const { id, cluster, data } = options;
@@ -43,7 +42,7 @@ export function loadIdentity(env: Environment, options: IdentityOptions, done: C
           return;
         }
         const identity = newIdentity(cluster, id, generateIncarnation(random));
-        // The name of the log's folder becomes durable together with that of the identity.
+        // The later sync of the identity file also makes the log directory's name durable.
         files.makeFolder(`${data}/log`, (makeError) =>
           done(makeError, makeError === null ? withBootId(null, identity) : null),
         );
@@ -51,13 +50,13 @@ export function loadIdentity(env: Environment, options: IdentityOptions, done: C
   });
 }
 
-/** A number that no other data folder has. */
+/** Returns a random 64-bit ID for a new data directory. */
 export function generateIncarnation(random: Environment['random']): string {
   const randomHex32 = () => random.uint32().toString(16).padStart(8, '0');
   return randomHex32() + randomHex32();
 }
 
-/** Saves the identity, before others learn of it. */
+/** Call this before any peer learns the identity. `done` receives the identity that the node must use. */
 export function persistIdentity(
   files: FileSystem,
   data: string,
@@ -65,7 +64,7 @@ export function persistIdentity(
   done: Callback<Identity | null>,
 ): void {
   const onPersisted: Callback = (error) => {
-    // A full disk must not keep a node from working: it goes on under the name of its last start.
+    // A full disk must not keep a node from starting, so it continues with its previous boot ID.
     if (isOutOfSpace(error) && stored !== null) done(null, stored);
     else done(error, error === null ? identity : null);
   };
@@ -74,16 +73,14 @@ export function persistIdentity(
     write(onPersisted);
     return;
   }
-  // Another process may have made the data folder and died before its name was durable.
+  // Also sync the parent, because another process may have created the data directory without syncing its name.
   runInParallel([write, (next) => files.syncFolder(dirname(data), next)], onPersisted);
 }
 
-/** The error when a node cannot start. */
 export function startError(message: string): ConcordError {
   return new ConcordError('START_FAILED', message);
 }
 
-/** An error in the arguments of `concord-node setup`, `reset` or `recover`. */
 export function usageError(message: string): ConcordError {
   return new ConcordError('USAGE', message);
 }

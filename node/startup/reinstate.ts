@@ -1,16 +1,16 @@
 /**
- * Undoes a needless quarantine by release 0.2.0, at the first start after the upgrade.
+ * Undoes an unnecessary quarantine by release 0.2.0, at the first start after the upgrade.
  *
- * That release took a row that it could not decode for disk corruption. It renamed the state store to
- * `base.damaged-N`, then the log too if it no longer began at the first entry, and gave up its vote until other members
- * had refilled it. Since all replicas have the same rows, a whole cluster could end up waiting.
+ * That release mistook an undecodable row for disk corruption. It renamed the state store to `base.damaged-N`, and the
+ * log too if it no longer began at the first entry, and stopped voting until it had resynced. Because all replicas have
+ * the same rows, a whole cluster could end up waiting.
  *
- * A node may take its vote back only if it has everything that it ever acknowledged. So all of this must hold:
+ * A node can vote again only if it has everything that it ever acknowledged. Unless all of the following hold, nothing
+ * is changed and the node waits for a resync:
  * - Every checksum in the quarantined store is valid.
- * - At most one log was quarantined. More logs mean that a refill began, and its entries are spread over them.
+ * - At most one log was quarantined. More logs mean that a resync began, and its entries are spread over them.
  * - That log, or the current one if none was quarantined, is intact and continues every checkpoint in the store.
  * - If a log was quarantined, the node has stored no entry and no snapshot since.
- * Otherwise nothing is changed, and the node waits to be refilled.
  */
 import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
 import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-head.js';
@@ -21,13 +21,13 @@ import type { Callback, Environment, FileError } from '../world/world.js';
 import { fromCallback, fromCallbackNonNull } from './join.js';
 import type { LoadedIdentity } from './own-identity.js';
 
-/** The newest version of entries of the releases that quarantined undecodable rows. */
+/** The newest entry version of the releases that quarantined undecodable rows. */
 const QUARANTINING_VERSION = 3;
 const QUARANTINED_LOG = 'log.damaged-1';
 
 type CheckpointsByGroup = ReadonlyMap<string, CheckpointMetadata>;
 
-/** Moves quarantined data back if that is safe. `done` gets true if it did; the caller must then clear `repairing`. */
+/** Moves quarantined data back if that is safe. If it returns true, the caller must clear `repairing`. */
 export function undoQuarantine(
   env: Environment,
   data: string,
@@ -48,7 +48,7 @@ export function undoQuarantine(
 class QuarantineUndo {
   readonly #env: Environment;
   readonly #data: string;
-  /** Ends the names of the folders that are replaced. It names the last start, so it is never used again. */
+  /** Suffix for the replaced directories. It contains the last boot ID, so it is never used again. */
   readonly #suffix: string;
 
   constructor(env: Environment, data: string, lastBootId: string) {
@@ -57,7 +57,7 @@ class QuarantineUndo {
     this.#suffix = `.unused-${lastBootId}`;
   }
 
-  /** The first rename records the decision. After a crash, the next start finds that name and does the other steps. */
+  /** The first rename records the decision. After a crash, the next start finds that name and resumes. */
   async run(): Promise<boolean> {
     const listed = await fromCallback<string[]>((done) => this.#env.files.list(this.#data, done));
     const names = new Set(listed);
@@ -99,7 +99,7 @@ class QuarantineUndo {
     }
   }
 
-  /** Returns null if the store is corrupt. A missing store is created empty. */
+  /** Returns null if the state store is corrupt. A missing store is created empty. */
   async #readCheckpoints(name: string): Promise<CheckpointsByGroup | null> {
     const { stores } = this.#env;
     if (!(await fromCallback<boolean>((done) => stores.verify(this.#path(name), done)))) return null;

@@ -1,7 +1,7 @@
 /**
- * The setting `rejoin`, for a node whose configured id cannot change, such as a pod of a StatefulSet. Node ids are never
- * reused, so after the loss of its volume such a node joins as `ID-r2`, then as `ID-r3`, and so on. It does so only
- * after an operator has removed its predecessor, because an empty directory can also be a volume that is not mounted.
+ * Implements the `rejoin` setting, for a node whose configured ID cannot change, such as a pod of a StatefulSet. Node
+ * IDs are never reused, so after losing its volume such a node joins as `ID-r2`, then `ID-r3`, and so on. It does so
+ * only after an operator has removed its predecessor, because an empty directory can also be an unmounted volume.
  */
 import { connect } from '../../protocol/client/index.js';
 import { listMembers } from '../../protocol/client/listings.js';
@@ -14,15 +14,15 @@ import type { Environment } from '../world/world.js';
 import { lostDataError } from './founding.js';
 import { fromCallback } from './join.js';
 
-/** Timeout for each step of asking the cluster, ms. It delays the very first start, when no cluster can answer. */
+/** Timeout for each step of querying the members. It delays the very first start, when no cluster exists yet. */
 const FIRST_QUERY_TIMEOUT_MS = 3000;
-/** The timeout if an earlier start has left an incomplete identity, perhaps because the cluster was slow, ms. */
+/** The longer timeout if an earlier start left an incomplete identity, possibly because the cluster was slow. */
 const RETRY_QUERY_TIMEOUT_MS = 15_000;
 const ID_LENGTH_MAX = 32;
 
 type MemberRows = ResultOf<'member.list'>;
 
-/** Returns the configuration with the id that the node must use. @throws ConcordError BAD_CONFIG */
+/** Returns the configuration with the ID that the node must use. @throws ConcordError BAD_CONFIG */
 export async function resolveRejoin(env: Environment, config: NodeConfig): Promise<NodeConfig> {
   const stored = await fromCallback<Identity | null>((done) => readIdentity(env.files, config.data, done));
   if (stored !== null && generationOf(stored.node, config.id) === 0) return config;
@@ -38,7 +38,7 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
       stored === null ? FIRST_QUERY_TIMEOUT_MS : RETRY_QUERY_TIMEOUT_MS,
     );
     if (members !== null) id = chooseId(config, members, stored?.incarnation);
-    // An incomplete identity has never voted, so it can be dropped.
+    // A node with an incomplete identity has never voted, so the identity can be deleted.
     if (stored !== null && stored.node !== id)
       await fromCallback<void>((done) => env.files.remove(identityPath(config.data), done));
   }
@@ -52,10 +52,7 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
   };
 }
 
-/**
- * Chooses the id of a node that has no complete identity. `incarnation` is from an earlier attempt to join.
- * @throws ConcordError BAD_CONFIG if the predecessor is still a member
- */
+/** `incarnation` is from an earlier join attempt. @throws ConcordError BAD_CONFIG if the predecessor is a member */
 export function chooseId(location: Pick<NodeConfig, 'id' | 'data'>, members: MemberRows, incarnation?: string): string {
   const generations = members
     .map(([id, , knownIncarnation, state]) => ({
@@ -75,19 +72,19 @@ export function chooseId(location: Pick<NodeConfig, 'id' | 'data'>, members: Mem
 function idForGeneration(configured: string, generation: number): string {
   if (generation === 1) return configured;
   const suffix = `-r${generation}`;
-  // The end of a pod's name is what distinguishes it, so a long name loses characters after its first letter.
+  // Pod names differ at their end, so a name that is too long loses the characters after its first.
   const excess = Math.max(0, configured.length + suffix.length - ID_LENGTH_MAX);
   return configured.slice(0, 1) + configured.slice(1 + excess) + suffix;
 }
 
-/** 1 for the configured id, 2 or more for its successors, 0 for any other id. */
+/** Returns 1 for the configured ID, 2 or more for its successors, and 0 for any other ID. */
 function generationOf(id: string, configured: string): number {
   if (id === configured) return 1;
   const generation = Number(/-r(\d{1,6})$/.exec(id)?.[1] ?? 0);
   return generation > 1 && idForGeneration(configured, generation) === id ? generation : 0;
 }
 
-/** Returns null if no cluster answers. The handshake between nodes then still rejects a member that lost its data. */
+/** Returns null if no cluster responds. The peer handshake then still rejects a member that lost its data. */
 async function queryMembers(
   env: Environment,
   nodes: string[],

@@ -1,27 +1,21 @@
-/**
- * Restarts a node within its process. When a running node finds its data damaged, it has to begin anew: it is closed and booted again, sets the damaged data
- * aside, and refills from the others (repair.ts). Nobody has to intervene.
- */
+/** Runs a node, and restarts it in the same process if it finds corrupt data, so that it resyncs automatically. */
 import type { Damage } from '../../protocol/node-state.js';
 import type { Node } from '../node.js';
 import type { NodeHandlers } from '../node-options.js';
 import type { Environment } from '../world/world.js';
 import { type BootHandlers, type BootOptions, bootNode, isCorruption } from './boot.js';
 
-/** Most starts of a node in one process. If a node needs more, no repair helps. */
+/** Maximum number of boots of a node in one process. If more are needed, repairs are not helping. */
 const BOOTS_MAX = 4;
 
-/** Events for the program that runs the node. */
 export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
-  /** Called after each start, with the address at which the node listens. */
+  /** Called after each boot, with the node's listen address. */
   onListening(address: string): void;
-  /** The node could not listen. */
   onListenError(error: Error): void;
-  /** The node cannot go on, and another start would not repair it. */
+  /** The node cannot continue, and a restart would not repair it. */
   fatal(error: Error): void;
 }
 
-/** A node that is booted again when that repairs it. */
 export class NodeRunner {
   readonly #env: Environment;
   readonly #options: BootOptions;
@@ -36,7 +30,7 @@ export class NodeRunner {
     this.#handlers = handlers;
   }
 
-  /** The node that runs now; null while it is being opened. */
+  /** The running node, or null while it is booting. */
   get node(): Node | null {
     return this.#node;
   }
@@ -45,7 +39,6 @@ export class NodeRunner {
     this.#boot([]);
   }
 
-  /** As `Node.stop`. */
   stop(done: () => void): void {
     this.#isStopping = true;
     if (this.#node === null) done();

@@ -1,7 +1,4 @@
-/**
- * Begins a new cluster with a backup: fills an empty data folder as if its node had been the only member, with all that the backup holds. The identity is
- * written last, so a folder that was not filled to the end belongs to no node.
- */
+/** Starts a new single-node cluster from a backup. The identity is written last, so a partial restore is never used. */
 import {
   type BackupRecord,
   decodeClusterRecord,
@@ -45,9 +42,7 @@ import {
 import { generateIncarnation, startError } from './own-identity.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
 
-/** Bytes of rows in one transaction. */
 const TRANSACTION_BYTES = 4 << 20;
-/** Chunks that are written at a time. */
 const CONCURRENT_CHUNK_WRITES_MAX = 16;
 const USERS_PREFIX = keyPrefixOf('users');
 
@@ -57,27 +52,25 @@ export interface RestoreOptions {
   readonly id: string;
   /** Name of the new cluster. */
   readonly cluster: string;
-  /** Where others will reach the node. */
+  /** The address at which peers will reach the node. */
   readonly address: string;
-  /** Absolute path of the data folder. */
+  /** Absolute path of the data directory. */
   readonly data: string;
   /** The backup: a file, a pipe, or `-` for standard input. */
   readonly from: string;
 }
 
-/** What came out of the backup. */
 export interface RestoreResult {
-  /** Names of all users, those among them that were removed since the backup. */
+  /** The names of all restored users, including any that were removed after the backup. */
   readonly users: readonly string[];
-  /** Shards that the backup lacks. They are empty in the new cluster. */
+  /** Shards that are missing from the backup. They are empty in the new cluster. */
   readonly missingShards: readonly string[];
-  /** When the backup began, ms since 1970; null if it does not record that. */
+  /** When the backup began, in ms since 1970, or null if it has no timestamp. */
   readonly date: number | null;
-  /** The size of the backup. */
   readonly bytes: number;
 }
 
-/** Tells people what they have to think of now. */
+/** Describes a completed restore for the operator, including missing shards and restored users. */
 export function describeRestore({ users, missingShards }: RestoreResult): string {
   const usersText =
     users.length === 0 ? '' : `; restored users, including any that were removed after the backup: ${users.join(', ')}`;
@@ -87,8 +80,9 @@ export function describeRestore({ users, missingShards }: RestoreResult): string
 }
 
 /**
- * Fills the data folder. Returns null, and does nothing, when a node has it already: so a node can be started again as it was started first.
- * @throws ConcordError START_FAILED, or LOCAL_FILE when the backup is not whole: then the folder is still empty
+ * Restores a backup into the data directory. Does nothing and returns null if the directory already has an identity, so
+ * that a node can be restarted with the same arguments.
+ * @throws ConcordError START_FAILED, or LOCAL_FILE if the backup is incomplete, which leaves the directory empty
  */
 export async function restoreBackup(env: Environment, options: RestoreOptions): Promise<RestoreResult | null> {
   const { files } = env;
@@ -108,7 +102,7 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
       await createLog(env, data, await writeContents(env, data, source, summary, newCluster, users));
       await unmarkRestoring(files, data);
     } catch (error) {
-      // If this fails too, the marker remains, and the first error is the one to report.
+      // If the cleanup fails too, the restore marker remains, and the first error is the one to report.
       await discardRestore(files, data).catch(() => {});
       throw error;
     }
@@ -119,13 +113,12 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
   }
 }
 
-/** What the first pass learns about a backup. */
 interface BackupSummary extends Pick<RestoreResult, 'missingShards' | 'date'> {
   readonly shards: number;
   readonly coordination: CheckpointMetadata;
 }
 
-/** Reads all of it before anything is written. @throws ConcordError LOCAL_FILE */
+/** Reads the whole backup before anything is written. @throws ConcordError LOCAL_FILE */
 async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
   let shards: number | undefined;
   let date: number | null = null;
@@ -151,14 +144,14 @@ async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
   return { shards: shards ?? 0, coordination: lastGroup.metadata, missingShards, date };
 }
 
-/** The identity of a node that has just begun a cluster by itself. */
+/** Returns the identity of a node that has just bootstrapped a single-node cluster. */
 function bootstrapIdentity({ random }: Environment, { cluster, id }: RestoreOptions, shards: number): Identity {
   const bootstrap = new Bootstrap(newIdentity(cluster, id, generateIncarnation(random)), [id], shards);
   bootstrap.start();
   return bootstrap.identity;
 }
 
-/** Writes rows and chunks. Returns the head of each group, and adds the names of users to `users`. */
+/** Writes the rows and file chunks. Returns each group's checkpoint metadata, and adds user names to `users`. */
 async function writeContents(
   env: Environment,
   data: string,
@@ -188,7 +181,7 @@ async function writeContents(
       if (record.kind === RECORD_KIND.chunk) {
         const { body } = record;
         const write = fromCallback<void>((done) => chunks.write(hashChunk(body), body, done));
-        // A failure surfaces when the batch is awaited; until then it must not count as an unhandled rejection.
+        // A failure surfaces when all writes are awaited. Until then it must not count as an unhandled rejection.
         write.catch(() => {});
         writes.add(write);
         if (writes.size === CONCURRENT_CHUNK_WRITES_MAX) {
@@ -212,7 +205,6 @@ async function writeContents(
   return checkpoints;
 }
 
-/** Writes the rows of one group as the new cluster has them. */
 class RestoredGroupWriter {
   readonly #store: StateStore;
   readonly #group: string;
@@ -261,7 +253,7 @@ class RestoredGroupWriter {
   }
 }
 
-/** A log that goes on behind the checkpoints, as after a snapshot. */
+/** Creates a write-ahead log that continues after the checkpoints, as it would after a snapshot. */
 async function createLog(
   { files, scheduler }: Environment,
   data: string,

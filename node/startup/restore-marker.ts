@@ -1,6 +1,6 @@
 /**
- * Marks a data directory while a restore writes to it. The marker is in the log's directory, because a node refuses to
- * start on a log without an identity: so an interrupted restore is never used, and the next restore can discard it.
+ * Marks a data directory while a restore writes to it. The marker is in the log directory, because a node does not
+ * start on a log without an identity. An interrupted restore is therefore never used, and the next restore discards it.
  */
 import { makeDurableDirectory } from '../storage/folder.js';
 import type { File, FileSystem } from '../world/world.js';
@@ -24,7 +24,7 @@ export async function requireRestorable(files: FileSystem, data: string): Promis
       );
 }
 
-/** Discards an interrupted restore, and creates the marker. */
+/** Discards any interrupted restore, and creates the restore marker. */
 export async function markRestoring(files: FileSystem, data: string): Promise<void> {
   await discardRestore(files, data);
   await fromCallback<void>((done) => makeDurableDirectory(files, `${data}/log`, done));
@@ -33,13 +33,13 @@ export async function markRestoring(files: FileSystem, data: string): Promise<vo
   await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 
-/** Call it once the log has a segment, which then keeps a node from starting until the identity is written. */
+/** Call this only once the log has a segment, which keeps a node from starting until the identity is written. */
 export async function unmarkRestoring(files: FileSystem, data: string): Promise<void> {
   await fromCallback<void>((done) => files.remove(restoreMarkerPath(data), done));
   await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 
-/** Removes all that a restore has written, the marker last. */
+/** Deletes everything that a restore has written, and the marker last. */
 export async function discardRestore(files: FileSystem, data: string): Promise<void> {
   for (const subdirectory of DATA_SUBDIRECTORIES) {
     const names = await listOrEmpty(files, `${data}/${subdirectory}`);

@@ -1,7 +1,6 @@
 /**
- * Detects that a node has bootstrapped a second cluster although its first one is alive. This is the last defence, for
- * a node that is started by hand with unchanged settings: only the surviving members know its past, and they connect to
- * it within seconds.
+ * Detects that a node has bootstrapped a second cluster while its original one is running. This is the last defence for
+ * a manual start with unchanged settings: only surviving members know its past, and they connect within seconds.
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import { decode } from '../../protocol/codec.js';
@@ -15,13 +14,12 @@ import type { Identity } from '../storage/identity.js';
 import type { Environment } from '../world/world.js';
 import { lostDataError } from './founding.js';
 
-/** After this time the new cluster may hold data that matters, so the node only rejects the old members, ms. */
+/** After this time the new cluster may hold important data, so the node only rejects its former peers. */
 const DETECTION_WINDOW_MS = 60_000;
 const FRAME_LENGTH_BYTES = 4;
 export const SECOND_CLUSTER_FILE = 'second-cluster';
 
 type NodeLocation = Pick<NodeConfig, 'id' | 'data'>;
-/** The identity of a node that has bootstrapped. */
 export type BootstrappedIdentity = Pick<Identity, 'node' | 'incarnation' | 'cluster'>;
 type Hello = MessageOf<'hello'>;
 
@@ -30,7 +28,7 @@ export function checkSecondCluster(location: NodeLocation): void {
   if (existsSync(`${location.data}/${SECOND_CLUSTER_FILE}`)) throw secondClusterError(location);
 }
 
-/** Returns a world that calls `stop` if a member of the node's former cluster connects soon after the start. */
+/** Wraps the environment so that `stop` is called if a member of the former cluster connects soon after startup. */
 export function watchForFormerCluster(
   env: Environment,
   location: NodeLocation,
@@ -43,7 +41,7 @@ export function watchForFormerCluster(
     const hello = helloIn(chunk);
     const identity = getIdentity();
     if (hello === null || identity === undefined || !isFromFormerCluster(hello, identity)) return;
-    // Without this file, a supervisor's restart would find an identity and serve the second cluster for good.
+    // Without this file, a service manager could restart the node, which would then serve the second cluster.
     writeFileSync(`${location.data}/${SECOND_CLUSTER_FILE}`, `${hello.id} at ${hello.address}\n`, { flush: true });
     stop(secondClusterError(location));
   };
@@ -64,7 +62,7 @@ export function watchForFormerCluster(
   return { ...env, network: watchedNetwork };
 }
 
-/** True if the sender is a member of another cluster of the same name, and has this node as a fellow member. */
+/** True if the sender is in another cluster of the same name, and knows this node under another incarnation. */
 export function isFromFormerCluster(
   hello: Pick<Hello, 'role' | 'to' | 'bootstrapped' | 'recorded' | 'cluster'>,
   identity: BootstrappedIdentity,
@@ -90,7 +88,7 @@ function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void
   };
 }
 
-/** A hello that arrives in pieces is missed. Its sender retries. */
+/** Returns null for a `hello` that arrives in several pieces, which is acceptable because its sender retries. */
 function helloIn(chunk: Buffer): Hello | null {
   try {
     const hello = parseHello(decode(chunk.subarray(FRAME_LENGTH_BYTES)));

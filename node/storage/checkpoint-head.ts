@@ -1,4 +1,4 @@
-/** The head of a checkpoint: what the state store knows of a group besides its rows. It is committed together with the last rows. */
+/** Encodes the metadata of a checkpoint, which the state store commits together with the checkpoint's last rows. */
 import { decode, encode } from '../../protocol/codec.js';
 import { list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -7,18 +7,17 @@ import { ROWS_VERSION } from '../services/part.js';
 import type { StateStore } from '../world/state-store.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 
-/** What describes a checkpoint besides its rows. */
 export interface CheckpointMetadata {
-  /** The space of the state store that holds the rows of this checkpoint. Rows of the group in other spaces are left over. */
+  /** The state store's key space that holds this checkpoint's rows. The group's rows in other spaces are obsolete. */
   readonly space: number;
-  /** The last entry that was applied, and its term. */
+  /** Index of the last applied entry. */
   readonly index: number;
   readonly term: number;
-  /** Cluster time of that entry, ms. */
+  /** Cluster time of the last applied entry, in ms. */
   readonly time: number;
-  /** The configuration in force at that entry. */
+  /** The Raft configuration that is active at the last applied entry. */
   readonly configuration: Configuration;
-  /** The version in which the rows are written. */
+  /** The format version of the checkpoint's rows. */
   readonly rows: number;
 }
 
@@ -39,7 +38,7 @@ export function encodeCheckpointMetadata({
   return encode([FORMAT_VERSION, space, index, term, time, [voters, outgoing, learners], rows]);
 }
 
-/** @throws StorageError FORMAT for a head of another version, ROT for bytes that are no head */
+/** @throws StorageError with code FORMAT if the version is unsupported, or ROT if the bytes are malformed */
 export function decodeCheckpointMetadata(bytes: Buffer): CheckpointMetadata {
   const value: unknown = decode(bytes);
   const [format] = Array.isArray(value) ? value : [FORMAT_VERSION];
@@ -56,7 +55,7 @@ export function decodeCheckpointMetadata(bytes: Buffer): CheckpointMetadata {
   return { space, index, term, time, configuration: { voters, outgoing, learners }, rows };
 }
 
-/** All heads in a state store, by group. @throws StorageError FORMAT when one cannot be read */
+/** @throws StorageError FORMAT if any group's metadata cannot be read */
 export function readCheckpointMetadata(store: StateStore): Map<string, CheckpointMetadata> {
   return new Map([...store.allMetadata()].map(([group, bytes]) => [group, decodeCheckpointMetadata(bytes)]));
 }

@@ -1,4 +1,4 @@
-/** What the state store does differently on a copy-on-write file system, where even an overwrite needs free space. */
+/** Adapts the state store to copy-on-write file systems, where even an overwrite needs free space. */
 import fs from 'node:fs';
 import { resolve } from 'node:path';
 import { DATA_FILE } from './lmdb.js';
@@ -8,7 +8,7 @@ import { LOCK_BYTES, LOCK_FILE } from './lmdb-file.js';
 const COPY_ON_WRITE_TYPES: ReadonlySet<number> = new Set([0x9123683e, 0x2fc12fc1, 0xca451a4e]);
 
 export function isCopyOnWrite(directory: string): boolean {
-  // macOS has no stable type numbers, and its default is APFS.
+  // macOS has no stable file system type numbers, so assume its default, APFS, which is copy-on-write.
   if (process.platform === 'darwin') return true;
   try {
     return COPY_ON_WRITE_TYPES.has(fs.statfsSync(directory).type >>> 0);
@@ -18,13 +18,13 @@ export function isCopyOnWrite(directory: string): boolean {
 }
 
 /**
- * Calls `open` with a temporary directory in /dev/shm that holds a lock file and a link to the database in `folder`.
- * If there is no usable /dev/shm, `open` gets `folder` itself.
+ * Calls `open` with a temporary directory in /dev/shm that holds a lock file and a link to the database in `directory`.
+ * Without a usable /dev/shm, `open` gets `directory` itself.
  *
- * LMDB maps its lock file and writes to the mapping in every transaction, also in a read. If the file system has no
- * block for the modified page, the kernel kills the process with SIGBUS. The lock file holds no durable state, and the
- * lock of the data directory already excludes other nodes. Only the first handle of a process needs this function:
- * later handles find the open database by the inode of its data file.
+ * LMDB writes to its mapped lock file in every transaction, even a read. If the file system has no block for the
+ * modified page, the kernel kills the process with SIGBUS. The lock file holds no durable state, and the lock on the
+ * data directory already excludes other nodes. Only a process's first handle needs this function, because later handles
+ * find the open database by the inode of its data file.
  */
 export function withLockInMemory<T>(directory: string, open: (directory: string) => T): T {
   let temporary: string | null = null;
@@ -38,7 +38,7 @@ export function withLockInMemory<T>(directory: string, open: (directory: string)
     }
     return open(temporary);
   } finally {
-    // The mapping outlives the name, so a killed process leaves nothing behind.
+    // The memory mapping outlives the lock file's name, so deleting it now means that a killed process leaks nothing.
     if (temporary !== null) fs.rmSync(temporary, { recursive: true, force: true });
   }
 }

@@ -1,7 +1,7 @@
-/** Errors in the data of a node that the operating system does not report. */
+/** Errors that Concord itself detects in a node's stored data, as opposed to operating system errors. */
 import type { FileError } from '../world/world.js';
 
-/** ROT: bytes are damaged or missing. FORMAT: written by a version of Concord whose format this one does not read. */
+/** ROT: the data is corrupt or missing. FORMAT: the data has a format version that this release cannot read. */
 export type StorageErrorCode = 'ROT' | 'FORMAT';
 
 const ADVICE_BY_CODE: Record<StorageErrorCode, string> = {
@@ -9,12 +9,11 @@ const ADVICE_BY_CODE: Record<StorageErrorCode, string> = {
   FORMAT: 'Run the version of Concord that wrote it, or a newer one that still reads it.',
 };
 
-/** A file that must not be used as it is. */
 export class StorageError extends Error implements FileError {
   override readonly name = 'StorageError';
   readonly code: StorageErrorCode;
   readonly path: string;
-  /** Where in the file the error is, bytes from its start. */
+  /** Byte offset of the error in the file. */
   readonly offset: number;
 
   constructor(code: StorageErrorCode, path: string, offset: number, problem: string) {
@@ -25,7 +24,7 @@ export class StorageError extends Error implements FileError {
   }
 }
 
-/** The error for a file whose format version this release does not read. `what` is the subject: "log", "identity". */
+/** `subject` names the data, such as "log" or "identity". */
 export function unsupportedFormatError(
   path: string,
   offset: number,
@@ -41,7 +40,6 @@ export function unsupportedFormatError(
   );
 }
 
-/** The error for reading a part of the log that was removed: a checkpoint replaces its entries. */
 export class CompactedError extends Error implements FileError {
   override readonly name = 'CompactedError';
   readonly code = 'RELEASED';
@@ -51,12 +49,12 @@ export class CompactedError extends Error implements FileError {
   }
 }
 
-/** The error for a data folder that is an older copy: nothing in it is damaged, but acknowledged entries and votes may be missing. */
+/** The data directory is an older copy. It is not corrupt, but may lack acknowledged entries and votes. */
 export class OlderCopyError extends Error implements FileError {
   override readonly name = 'OlderCopyError';
   readonly code = 'OLDER_COPY';
 
-  /** `evidence`: a sentence on what another member or file knows of the node, and the folder does not. */
+  /** `evidence` is a sentence that states what another member or file records but the data directory lacks. */
   constructor(evidence: string) {
     super(
       `${evidence}: the data directory was restored from an older copy, or another process is running on a copy of it. The node resyncs from its peers.`,

@@ -1,35 +1,34 @@
-/** Where the log of one group begins and ends, and the terms of its entries, as its records tell in order. */
+/** Tracks the index range and the terms of one Raft group's log, from its records in write order. */
 import type { EntryBatchHeader, ResolvedStartRecord } from './record.js';
 
-/** Entries of one term. A stretch ends where the next one begins, or at the end of the log. */
+/** Consecutive entries of one term. A range ends where the next one begins, or at the end of the log. */
 interface TermRange {
   readonly first: number;
   readonly term: number;
 }
 
 export class LogExtent {
-  /** Entries up to this index are not in the log: they were removed, or never written. */
+  /** Entries up to this index are not in the log, because they were removed or never written. */
   floor = 0;
-  /** Index of the last entry; equal to `floor` when there is none. */
+  /** Index of the last entry, or `floor` if the log is empty. */
   last = 0;
-  /** Entries up to this index are not needed any more. */
+  /** Entries up to this index are no longer needed and can be deleted. */
   released = 0;
-  /** Ascending. The terms of entries before the first stretch are not known. */
+  /** In ascending order. The terms of entries before the first range are unknown. */
   #termRanges: TermRange[] = [];
 
-  /** The term of an entry, or of the checkpoint that replaces it; undefined when it is not known. */
+  /** Returns the term of an entry or of the checkpoint that replaces it, or undefined if the term is unknown. */
   termAt(index: number): number | undefined {
     return index > this.last ? undefined : this.#termRanges.findLast(({ first }) => first <= index)?.term;
   }
 
-  /** Empties the log: it begins behind `index`. */
   resetTo(index: number): void {
     this.floor = index;
     this.last = index;
     this.#termRanges = [];
   }
 
-  /** Takes a start into account: a checkpoint replaces the entries up to its index. */
+  /** Applies a start record, which states that a checkpoint replaces the entries up to its index. */
   applyStart({ index, term, keepsSuffix }: ResolvedStartRecord): void {
     if (keepsSuffix) {
       this.floor = Math.max(this.floor, index);
@@ -39,7 +38,7 @@ export class LogExtent {
     this.#termRanges.push({ first: index, term });
   }
 
-  /** Takes a run into account: it continues the log, or replaces all entries from its first one on. */
+  /** Applies an entry batch, which either continues the log or replaces all entries from its first index on. */
   applyEntryBatch({ first, count, term }: EntryBatchHeader): void {
     if (first > this.last + 1) this.resetTo(first - 1);
     this.floor = Math.min(this.floor, first - 1);
@@ -48,10 +47,9 @@ export class LogExtent {
     this.last = first + count - 1;
   }
 
-  /** Entries up to `index` are not needed any more. */
   release(index: number): void {
     this.released = Math.max(this.released, index);
-    // Terms of later entries are still asked for, so keep the stretch that holds `released`.
+    // The terms of later entries are still needed, so keep the term range that contains `released`.
     while ((this.#termRanges[1]?.first ?? Number.POSITIVE_INFINITY) <= this.released) this.#termRanges.shift();
   }
 }

@@ -3,8 +3,8 @@ import { basename, dirname } from 'node:path';
 import type { Callback, FileSystem } from '../world/world.js';
 
 /**
- * Makes a folder and its missing parents, and makes their names durable. The name of a folder that is there counts as durable: a node that starts makes durable
- * what it finds in its data folder before anything else (identity.ts).
+ * Creates a directory and its missing parents, and syncs their names. An existing directory counts as durable, because
+ * a starting node syncs its data directory first (see `readIdentity`).
  */
 export function makeDurableDirectory(files: FileSystem, path: string, done: Callback): void {
   files.list(path, (error) => {
@@ -17,7 +17,7 @@ export function makeDurableDirectory(files: FileSystem, path: string, done: Call
   });
 }
 
-/** Renames a folder, durably. `done` gets its new path, or null when there was no such folder. Nothing in it may be open. */
+/** Durably renames a directory, in which no file may be open. Returns the new path, or null if it did not exist. */
 export function quarantineDirectory(files: FileSystem, directory: string, done: Callback<string | null>): void {
   const parent = dirname(directory);
   files.list(parent, (listError, names) => {
@@ -25,7 +25,7 @@ export function quarantineDirectory(files: FileSystem, directory: string, done: 
     const path = `${parent}/${unusedQuarantineName(basename(directory), names)}`;
     files.rename(directory, path, (error) => {
       if (error && error.code !== 'ENOENT') return done(error, null);
-      // Sync even when there was no folder: an earlier attempt may have died before its sync.
+      // Sync even if the directory was missing, because an earlier attempt may have crashed between rename and sync.
       files.syncFolder(parent, (syncError) => done(syncError, error || syncError ? null : path));
     });
   });

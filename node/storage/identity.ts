@@ -1,4 +1,4 @@
-/** The identity of a node: a small file in its data folder, replaced as a whole or not at all. */
+/** Reads and atomically replaces a node's identity file, which is in its data directory. */
 import { crc32 } from 'node:zlib';
 import { type Field, FieldError, flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -8,29 +8,28 @@ import type { Callback, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 import { BOOT_IDS_MAX } from './starts.js';
 
-/** What a node must remember about itself and the other members. */
 export interface Identity {
   readonly cluster: string;
   readonly node: string;
-  /** Drawn anew for each empty data folder: so a node that lost its data does not pass for the one that voted. */
+  /** Random ID of the data directory. It keeps a node that lost its data from passing as the node that voted. */
   readonly incarnation: string;
-  /** True once the cluster has begun: from then on members are recognized by their incarnations. */
+  /** True once the cluster is bootstrapped. From then on, members are recognized by their incarnations. */
   readonly bootstrapped: boolean;
-  /** The first members, maybe with this one: the configuration of every group before its first entry. Empty until all are known. */
+  /** The initial members, which form every Raft group's first configuration. Empty until all are known. */
   readonly firstMembers: readonly string[];
-  /** Number of shards of the cluster. It never changes; 0 until all first members are known. */
+  /** The cluster's fixed number of shards, or 0 until all initial members are known. */
   readonly shards: number;
-  /** Incarnations of the other members. */
+  /** The incarnation of each other member, by node ID. */
   readonly members: Readonly<Record<string, string>>;
-  /** The last known addresses of all members, this one included. */
+  /** The last known address of each member, including this node. */
   readonly addresses: Readonly<Record<string, string>>;
-  /** Index of the entry of `c` that `members` and `addresses` are as of; 0 for the first members. */
+  /** The log index in group `c` as of which `members` and `addresses` are current. 0 for the initial members. */
   readonly asOf: number;
-  /** Groups of which this node has lost data: it has no vote in them until it holds again all that it can have acknowledged. */
+  /** The Raft groups in which this node has lost data. It does not vote in them until it has resynced. */
   readonly repairing: readonly string[];
-  /** Names of the last starts of this node, the current one last (starts.ts). */
+  /** This node's most recent boot IDs, with the current one last. */
   readonly starts: readonly string[];
-  /** The newest start of each other member that this node has met. */
+  /** The newest boot ID that this node has seen from each other member. */
   readonly met: Readonly<Record<string, string>>;
   /** Log entries that an operator has skipped. Absent if there are none. */
   readonly skipped?: readonly SkippedEntry[];
@@ -40,7 +39,6 @@ export type SkippedEntry = readonly [group: string, index: number, term: number]
 
 const IDENTITY_FILE = 'identity.json';
 const FORMAT_VERSION = 4;
-/** A longer file cannot be an identity. */
 const IDENTITY_BYTES_MAX = 128 << 10;
 const BOOT_ID_LENGTH_MAX = 32;
 
@@ -55,16 +53,15 @@ const PEER_BOOT_IDS_FIELD = list(tuple(nodeId, text(BOOT_ID_LENGTH_MAX)), LIMITS
 
 const SKIPPED_FIELD = list(tuple(text(LIMITS.group_length_max), u53, u53), SKIPPED_ENTRIES_MAX);
 
-/** The identity as the file has it. Two fields have the names that the first release gave them. */
+/** The identity in its file format, in which two fields keep their names from the first release. */
 type StoredIdentity = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
   readonly born: boolean;
   readonly founders: readonly string[];
 };
 
-/** What a file may hold. Release b0681a1 does not know about starts: it reads all other fields, which `crc` covers, and drops the starts when it writes. */
+/** An unvalidated identity file. Release b0681a1 reads the fields that `crc` covers, and drops the boot IDs. */
 type RawIdentity = Partial<Record<keyof StoredIdentity | 'version' | 'crc' | 'starts_crc' | 'skipped_crc', unknown>>;
 
-/** The identity of a node with an empty data folder. */
 export function newIdentity(cluster: string, node: string, incarnation: string): Identity {
   const noMembers = { firstMembers: [], shards: 0, members: {}, addresses: {}, asOf: 0 };
   return { cluster, node, incarnation, bootstrapped: false, ...noMembers, repairing: [], starts: [], met: {} };
@@ -74,7 +71,7 @@ export function identityPath(directory: string): string {
   return `${directory}/${IDENTITY_FILE}`;
 }
 
-/** Reads the identity from a data folder; null when there is none yet. Fails with StorageError when the file is damaged or has an unknown format. */
+/** Returns null if there is no identity file. Fails with StorageError if it is corrupt or of an unknown format. */
 export function readIdentity(files: FileSystem, directory: string, done: Callback<Identity | null>): void {
   const path = identityPath(directory);
   files.open(path, {}, (openError, file) => {
@@ -84,14 +81,14 @@ export function readIdentity(files: FileSystem, directory: string, done: Callbac
         if (readError) return done(readError, null);
         const identity = decodeIdentity(bytes, path);
         if (identity instanceof StorageError) return done(identity, null);
-        // The file may have been renamed just before the node died. Its name has to be durable before the node acts on what it says.
+        // The node may have crashed right after renaming the file. Make the rename durable before acting on the file.
         files.syncFolder(directory, (error) => done(error, error ? null : identity));
       });
     });
   });
 }
 
-/** Replaces the identity in a data folder, and makes durable all other names in that folder. One call at a time. */
+/** Replaces the identity file and syncs the data directory, with all names in it. Calls must not overlap. */
 export function writeIdentity(files: FileSystem, directory: string, identity: Identity, done: Callback): void {
   const path = identityPath(directory);
   const temporary = `${path}.tmp`;
@@ -101,7 +98,7 @@ export function writeIdentity(files: FileSystem, directory: string, identity: Id
   const bytes = Buffer.from(`${JSON.stringify({ version: FORMAT_VERSION, ...stored, ...checksums }, null, 2)}\n`);
   runInSeries(
     [
-      // An earlier attempt may have left a longer file.
+      // An earlier attempt may have left a longer temporary file.
       (next) => files.remove(temporary, () => next(null)),
       (next) => writeNewFile(files, temporary, bytes, next),
       (next) => files.rename(temporary, path, next),
@@ -111,7 +108,6 @@ export function writeIdentity(files: FileSystem, directory: string, identity: Id
   );
 }
 
-/** Writes a new file, makes its bytes durable and closes it. */
 function writeNewFile(files: FileSystem, path: string, bytes: Buffer, done: Callback): void {
   files.open(path, { exclusive: true }, (openError, file) => {
     if (openError) return done(openError);
@@ -132,7 +128,7 @@ function decodeIdentity(bytes: Buffer, path: string): Identity | StorageError {
   const { version } = value;
   if (typeof version !== 'number') return corrupt('the file is not a node identity');
   const identity = parseIdentity(value);
-  // A checksum that fits shows that only the version number is damaged: a file of another format would not pass as a whole one of this format.
+  // If the checksums are valid for this format, a different version number can only be corruption of that field.
   if (!(identity instanceof FieldError) && hasValidChecksums(value, identity))
     return version === FORMAT_VERSION
       ? identity
@@ -166,7 +162,7 @@ function parseIdentity(value: RawIdentity): Identity | FieldError {
   }
 }
 
-// The checksum covers the values, not the layout: people may open the file in an editor.
+// The checksum covers the values, not the JSON layout, because an operator's editor may reformat the file.
 function crcOf(identity: Identity): number {
   const { cluster, node, incarnation, bootstrapped, firstMembers, shards, members, addresses, asOf, repairing } =
     identity;
@@ -184,14 +180,13 @@ function skippedCrcOf({ skipped }: Identity): number | undefined {
   return skipped && crc32(JSON.stringify(skipped));
 }
 
-// Fields that were added later have checksums of their own, so that earlier releases can still verify theirs.
+// Fields that were added later have their own checksums, so that earlier releases can still verify `crc`.
 function hasValidChecksums({ crc, starts, met, starts_crc, skipped_crc }: RawIdentity, identity: Identity): boolean {
   const hasNoBootIds = starts === undefined && met === undefined && starts_crc === undefined;
   const hasValidBootIds = hasNoBootIds || starts_crc === bootIdsCrcOf(identity);
   return crc === crcOf(identity) && hasValidBootIds && skipped_crc === skippedCrcOf(identity);
 }
 
-/** @throws FieldError that names the field */
 function checkField<T>(name: keyof StoredIdentity, field: Field<T>, value: unknown): T {
   try {
     return field.check(value);

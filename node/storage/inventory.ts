@@ -1,50 +1,48 @@
 /**
- * Knows what each segment of the log holds: the groups, and up to which entry of each. It is told of records once they are durable, in order: first by
- * recovery, then by the log. So it knows which segments nobody needs any more, with a few bytes for each segment and group.
+ * Tracks the highest entry of each Raft group in each log segment, to decide which segments can be deleted. Recovery
+ * and then the write-ahead log pass it every record, in order, once the record is durable.
  */
 import { getOrInsert } from '../../protocol/maps.js';
 import { LogExtent } from './extent.js';
 import type { EndMarker, EntryBatchHeader, ResolvedStartRecord, StartRecord } from './record.js';
 
-/** A segment, and which of its entries may still be needed. */
 interface SegmentContents {
   readonly segment: number;
-  /** Bytes in use; 0 while it is the newest segment. */
+  /** Bytes in use, or 0 while this is the newest segment. */
   bytes: number;
   /**
-   * By group, the greatest index of an entry in this segment. Entries that were replaced, or removed by a start, do not count: so old segments can be removed
-   * even when a group gets no new entries.
+   * The highest entry index of each Raft group in this segment. Entries that were overwritten or removed by a start
+   * record are excluded, so that old segments can be deleted even if a group gets no new entries.
    */
   readonly lastIndexes: Map<string, number>;
 }
 
-/** The group that keeps the oldest segment from being removed. */
 export interface SegmentPin {
   readonly group: string;
-  /** The segment is free of this group once its entries up to this index are released. */
+  /** The group no longer pins the segment once its entries up to this index are released. */
   readonly index: number;
-  /** Bytes of log from that segment on. */
+  /** Size of the log from the pinned segment on. */
   readonly bytes: number;
 }
 
 export class SegmentInventory {
-  /** Bytes in use in all segments but the newest. */
+  /** Bytes in use in all segments except the newest. */
   sealed_bytes = 0;
   readonly #extents = new Map<string, LogExtent>();
-  /** Oldest first; the last one is being written to. */
+  /** Oldest first. The last segment is the one being written. */
   readonly #segments: SegmentContents[] = [];
 
-  /** The oldest segment; 0 while there is none. */
+  /** Number of the oldest segment, or 0 if there is none. */
   get oldestSegment(): number {
     return this.#segments[0]?.segment ?? 0;
   }
 
-  /** The newest segment; 0 while there is none. */
+  /** Number of the newest segment, or 0 if there is none. */
   get newestSegment(): number {
     return this.#segments.at(-1)?.segment ?? 0;
   }
 
-  /** Further records are in `segment`. The segment before it is complete, with `bytes_before` bytes in use. */
+  /** Starts tracking `segment`, and seals the previous segment with `previous_bytes` in use. */
   beginSegment(segment: number, previous_bytes: number): void {
     const previous = this.#segments.at(-1);
     if (previous !== undefined) previous.bytes = previous_bytes;
@@ -52,18 +50,16 @@ export class SegmentInventory {
     this.#segments.push({ segment, bytes: 0, lastIndexes: new Map() });
   }
 
-  /** Where the log of a group begins and ends, as far as records have told. */
   extentOf(group: string): LogExtent {
     return getOrInsert(this.#extents, group, () => new LogExtent());
   }
 
-  /** Where the log of each group ends. */
   endMarkers(): EndMarker[] {
     const markers = [...this.#extents].map(([group, { last }]) => ({ group, index: last }));
     return markers.filter(({ index }) => index > 0);
   }
 
-  /** A start, with whether entries behind its index stay in the log. */
+  /** Adds to a start record whether the entries after its index stay in the log. */
   resolveStart(start: StartRecord): ResolvedStartRecord {
     return { ...start, keepsSuffix: this.extentOf(start.group).termAt(start.index) === start.term };
   }
@@ -87,18 +83,16 @@ export class SegmentInventory {
     this.extentOf(group).release(index);
   }
 
-  /** True when the oldest segment is complete and no group needs it. */
   get canDeleteOldest(): boolean {
     const [oldest] = this.#segments;
     return oldest !== undefined && this.#segments.length > 1 && this.#pinningGroup(oldest) === null;
   }
 
-  /** The oldest segment was removed. */
   removeOldest(): void {
     this.sealed_bytes -= this.#segments.shift()?.bytes ?? 0;
   }
 
-  /** The group that keeps the oldest segment from being removed; null when that segment is the newest. `bytes`: bytes in use of the newest one. */
+  /** Returns the pin on the oldest sealed segment that is still needed, or null if none is needed. */
   findPin(bytes: number): SegmentPin | null {
     let remaining_bytes = this.sealed_bytes + bytes;
     for (const contents of this.#segments.slice(0, -1)) {
@@ -109,7 +103,6 @@ export class SegmentInventory {
     return null;
   }
 
-  /** Entries of the group behind `last` are replaced. */
   #truncateGroup(group: string, last: number): void {
     const { floor } = this.extentOf(group);
     for (const { lastIndexes } of this.#segments)

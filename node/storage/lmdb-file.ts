@@ -1,32 +1,32 @@
 /**
- * Checks the files of a state store before LMDB opens them. When opening fails, lmdb 3.5.6 uses memory that it has freed, which ends the process. So the
- * foreseeable reasons are looked for first: no permission, no room, a file that is no LMDB database.
+ * Checks a state store's files before LMDB opens them, because a failed open in lmdb 3.5.6 crashes the process with a
+ * use-after-free. Covers the foreseeable causes: no permission, no space, and a file that is not a database.
  */
 import { runInParallel } from '../world/done.js';
 import type { Callback, File, FileError, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 import { DATA_FILE } from './lmdb.js';
 
-/** The file that LMDB maps to coordinate readers and writers. If it had a hole and the disk were full, writing to it would end the process too. */
+/** LMDB maps this file to coordinate transactions. If it is sparse and the disk is full, a write kills the process. */
 export const LOCK_FILE = 'lock.mdb';
 export const LOCK_BYTES = 16 << 10;
 
-/** A file of this size shows that there is room for what a new database writes at once, and a little more. */
+/** A temporary file that tests whether there is space for a new database's first writes, plus a margin. */
 const SPACE_PROBE_FILE = 'room.tmp';
 const SPACE_PROBE_BYTES = 64 << 10;
 
-/** Bytes that hold the first two pages, whatever the page size. */
+/** Enough bytes to contain the first two LMDB pages at any page size. */
 const META_PAGES_BYTES = 128 << 10;
 const PAGE_BYTES_MIN = 512;
 const PAGE_BYTES_MAX = 64 << 10;
 
-/** Offsets in a page with a root (mdb.c of lmdb 3.5.6, MDB_page_header and MDB_meta; little-endian). */
+/** Field offsets in an LMDB meta page (`MDB_page_header` and `MDB_meta` in mdb.c of lmdb 3.5.6; little-endian). */
 const META_PAGE = { flags: 18, magic: 24, version: 28, page_bytes: 48, bytes: 168 } as const;
 const META_PAGE_FLAG = 0x08;
 const LMDB_MAGIC = 0xbeefc0de;
 const LMDB_VERSION = 2;
 
-/** Checks the files of the state store in a folder, and makes their content durable. Fails with the reason that would keep LMDB from opening them. */
+/** Checks and syncs the state store's files. Fails with the error that would keep LMDB from opening them. */
 export function prepareLmdbFiles(files: FileSystem, directory: string, done: Callback): void {
   runInParallel(
     [(next) => prepareLockFile(files, directory, next), (next) => prepareDataFile(files, directory, next)],
@@ -43,7 +43,7 @@ function prepareDataFile(files: FileSystem, directory: string, done: Callback): 
         if (error || closeError || !isEmpty) done(error ?? closeError);
         else checkFreeSpace(files, directory, done);
       });
-    // A killed process may have left a root that no sync has covered. It has to be durable before anyone reads from it.
+    // A killed process may have left an unsynced meta page, which must be durable before it is read.
     file.sync((syncError) => {
       if (syncError) return close(syncError);
       file.read(0, META_PAGES_BYTES, (readError, metaPages) => {
@@ -72,7 +72,7 @@ function checkMetaPages(metaPages: Buffer, path: string): StorageError | null {
   return null;
 }
 
-/** Makes the lock file, with all its room on the disk. */
+/** Creates the lock file and allocates all its disk space. */
 function prepareLockFile(files: FileSystem, directory: string, done: Callback): void {
   files.open(`${directory}/${LOCK_FILE}`, { create: true }, (openError, file) => {
     if (openError) return done(openError);
@@ -91,7 +91,6 @@ function checkFreeSpace(files: FileSystem, directory: string, done: Callback): v
   });
 }
 
-/** Writes zeros to a file, makes them durable and closes it. */
 function fillWithZeros(file: File, bytes: number, done: Callback): void {
   const close = (error: FileError | null) => file.close((closeError) => done(error ?? closeError));
   file.write(0, Buffer.alloc(bytes), (error) => (error ? close(error) : file.sync(close)));

@@ -1,4 +1,4 @@
-/** A state store over LMDB. The main thread only reads it; all writing is done by a thread of its own (store-writer.ts). */
+/** The state store on LMDB. The main thread only reads it, and `StoreWriter` runs all writes in a worker thread. */
 
 import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -32,10 +32,7 @@ import {
 } from './store-rows.js';
 import { StoreWriter } from './store-writer.js';
 
-/**
- * State stores on the disk of this machine. `files` makes their folders, and makes names durable. `detectCopyOnWrite`
- * is for tests.
- */
+/** The real state stores. `files` creates and syncs their directories. `detectCopyOnWrite` is for tests. */
 export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOnWrite): StateStoreProvider {
   return {
     verify: inspectStore,
@@ -54,7 +51,7 @@ export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOn
             return fail(toFileError(toStoreFailure(error), directory));
           }
           files.syncFolder(directory, (error) => {
-            // LMDB keeps the mode of the first opening: open the store before this writable handle is closed, so that it stays writable.
+            // LMDB keeps the mode of the first open handle, so open the store before closing this writable handle.
             const store = error === null ? openStore(directory, copyOnWrite) : error;
             void db.close();
             if (store instanceof LmdbStore) done(null, store);
@@ -66,7 +63,7 @@ export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOn
   };
 }
 
-/** Opens the database for writing, and writes the format into a new one. */
+/** Opens the database for writing, and stores the format version if the database is new. */
 function openForWriting(directory: string): Lmdb {
   const db = openLmdb(directory, { readOnly: false });
   try {
@@ -91,25 +88,24 @@ function openStore(directory: string, copyOnWrite: boolean): LmdbStore | FileErr
 }
 
 /**
- * On a copy-on-write file system, the overwrite of the root page can fail for lack of space. LMDB then panics: it
- * rejects new transactions until it is reopened, but open ones keep working. So on such a file system all reads use
- * one pinned transaction, which is replaced after each write, and the database is reopened once no reader is open.
+ * On a copy-on-write file system, overwriting the meta page can fail for lack of space. LMDB then panics: it rejects
+ * new transactions until it is reopened, but open ones keep working. On such a file system, all reads therefore use one
+ * pinned transaction, which is replaced after each write, and the database is reopened once no reader is open.
  */
 class LmdbStore implements StateStore {
   readonly #directory: string;
   readonly #writer: StoreWriter;
   #db: Lmdb;
-  /** null unless the file system is copy-on-write. */
+  /** Null unless the file system is copy-on-write. */
   #pinnedTransaction: SharedReadTransaction | null = null;
   #hasPanicked = false;
-  /** Callbacks of finished writes whose rows cannot be read until the database is reopened. */
+  /** Callbacks of completed writes whose rows cannot be read until the database is reopened. */
   readonly #deferredCallbacks: Callback[] = [];
   readonly #metadata: Map<string, Buffer>;
   readonly #spaces: readonly number[];
   readonly #readers = new Set<LmdbReader>();
   #isClosed = false;
 
-  /** @throws StorageError, or an error of lmdb */
   constructor(directory: string, copyOnWrite: boolean) {
     this.#directory = directory;
     this.#db = openLmdb(directory, { readOnly: true });
@@ -160,7 +156,7 @@ class LmdbStore implements StateStore {
       this.#pinnedTransaction?.share() ?? this.#withErrorMapping(() => new SharedReadTransaction(this.#db));
     const reader = new LmdbReader(this.#db, snapshot, this.#directory, space, after, () => {
       this.#readers.delete(reader);
-      // Deferred, because reopening calls the callbacks of writes.
+      // Deferred, because reopening the database calls the callbacks of writes.
       if (this.#hasPanicked) setImmediate(() => this.#reopenIfUnused());
     });
     this.#readers.add(reader);
@@ -210,14 +206,14 @@ class LmdbStore implements StateStore {
       done(error);
     };
     send((error) => {
-      // The read transaction of this turn does not show the write yet.
+      // LMDB's implicit read transaction predates the write, so reset it.
       this.#db.resetReadTxn();
       if (error !== null || (this.#deferredCallbacks.length === 0 && this.#renewPinned())) report(error);
       else this.#deferredCallbacks.push(report);
     });
   }
 
-  /** Returns false if a later write has made LMDB panic. The writer reports that panic, or else that write's error. */
+  /** Returns false if a later write has made LMDB panic. The writer then reports the panic or that write's error. */
   #renewPinned(): boolean {
     const pinned = this.#pinnedTransaction;
     if (pinned === null) return true;
@@ -256,7 +252,7 @@ class LmdbStore implements StateStore {
     for (const report of this.#deferredCallbacks.splice(0)) report(error);
   }
 
-  /** @throws StorageError, or FileError that names the folder */
+  /** @throws StorageError, or a FileError that names the directory */
   #withErrorMapping<T>(read: () => T): T {
     try {
       return read();
@@ -266,7 +262,7 @@ class LmdbStore implements StateStore {
   }
 }
 
-/** Reads the state store as it was when the reader was made. */
+/** Reads rows from a snapshot of the state store that was taken when the reader was created. */
 class LmdbReader implements RowReader {
   readonly #db: Lmdb;
   readonly #directory: string;
@@ -320,12 +316,11 @@ class LmdbReader implements RowReader {
   }
 }
 
-/** A buffer that can be transferred to another thread. Small buffers share their memory with others, so they are copied. */
+/** Returns a buffer that can be transferred to another thread. Copies small buffers, which share pooled memory. */
 function toTransferable(packed: Buffer): Uint8Array {
   return packed.buffer.byteLength > Buffer.poolSize ? packed : new Uint8Array(packed);
 }
 
-/** @throws StorageError */
 function checkFormat(db: Lmdb, path: string): void {
   const sealed = db.get(FORMAT_KEY);
   if (sealed === undefined) throw new StorageError('ROT', path, 0, 'the state store has no format version');
@@ -335,7 +330,6 @@ function checkFormat(db: Lmdb, path: string): void {
     throw unsupportedFormatError(path, 0, 'state store', storedFormat, STORE_FORMAT_VERSION);
 }
 
-/** @throws StorageError */
 function readMetadata(db: Lmdb, path: string): Map<string, Buffer> {
   const metadata = new Map<string, Buffer>();
   for (const { key, value } of db.getRange(METADATA_RANGE))
@@ -356,8 +350,8 @@ function findSpaces(db: Lmdb): number[] {
 const PROBE_SCRIPT = fileURLToPath(new URL('./store-probe.js', import.meta.url));
 
 /**
- * Reads a closed state store to its end in a child process, because reading a corrupt one can crash the reader.
- * `done` receives false if a row is corrupt or the child dies. `space` limits the check to one space (default: all).
+ * Reads a closed state store completely in a child process, because a corrupt store can crash its reader. Returns false
+ * if a row is corrupt or the child dies. `space` limits the check to one key space (default: all).
  */
 export function inspectStore(directory: string, done: Callback<boolean>, space?: number): void {
   const spaceArgs = space === undefined ? [] : [String(space)];

@@ -1,19 +1,19 @@
 /**
- * The log of a node: one sequence of batches for all its groups, in segments. One write makes a batch durable. Only one batch is written at a time; meanwhile
- * the caller collects the next one.
+ * A node's write-ahead log: one sequence of write batches for all its Raft groups, stored in segment files. One write
+ * makes a batch durable. Only one batch is written at a time, while the caller collects the next.
  *
- * The log withstands power cuts (record.ts, scan.ts: a batch is there whole or not at all), rot (every byte is covered by a checksum; damaged data is refused,
- * never skipped) and a full disk (a segment takes its room before it is used). A failed sync ends the node, because the system may have dropped what it could
- * not write.
+ * The log tolerates power failures (a batch is atomic), bit rot (every byte has a checksum, and corrupt data is
+ * rejected, never skipped) and a full disk (segments are preallocated). A failed sync is fatal, because the kernel may
+ * have dropped the pages that it could not write.
  *
- * On a copy-on-write file system (btrfs, ZFS, APFS) an overwrite needs new blocks, so even a write into a preallocated
- * segment can fail for lack of space. That write is repeated, with the same bytes at the same position, until it
- * succeeds. Repeating only the sync would be wrong, because the kernel may have marked the failed pages clean. A power
- * cut in between leaves some sectors of one batch, which recovery treats like any other torn write.
+ * On a copy-on-write file system (btrfs, ZFS, APFS), even a write into a preallocated segment can fail for lack of
+ * space. The write is retried, with the same bytes at the same position, until it succeeds. Retrying only the sync
+ * would be wrong, because the kernel may have marked the failed pages clean. A power failure between attempts leaves
+ * some sectors of one batch, which recovery treats like any other torn write.
  *
- * Once checkpoints replace its entries, the log is removed from the front, segment by segment. Nothing else in the removed segments is missed: each segment
- * starts with the newest hard state of every group, and with marks that tell where their logs ended. So the newest segment has all of them as soon as its first
- * batch is durable, and no older one is removed before that.
+ * Once checkpoints replace their entries, segments are deleted, oldest first. Nothing else is lost with them, because
+ * the first batch of each segment repeats every group's newest hard state and last index. No older segment is deleted
+ * until that batch is durable.
  */
 import type { Scheduler, Timer } from '../../protocol/env.js';
 import { DurationHistogram } from '../../protocol/histogram.js';
@@ -44,41 +44,38 @@ export type { SegmentPin } from './inventory.js';
 export type { EntryBatchHeader, GroupHardState, LogLocation, StartRecord, WriteBatch } from './record.js';
 export type { CheckpointEntry, RecoveredBatch, RecoveredGroup, RecoveredGroups } from './replay.js';
 
-/** Default length of a segment. */
 const DEFAULT_SEGMENT_BYTES = 64 << 20;
-/** A new node starts with a smaller segment, so that it is made at once. */
+/** A new node's first segment is small, so that creating it does not delay startup. */
 const FIRST_SEGMENT_BYTES = 1 << 20;
-/** When no next segment can be made and the current one has less than this free, `space` returns 'full'. */
+/** `spaceStatus` is 'full' if no next segment can be created and the current one has less than this free. */
 const RESERVE_BYTES = 256 << 10;
-/** Limit for the length of a batch. */
 const WRITE_BATCH_BYTES_MAX = 1 << 30;
-/** The buffer for encoding batches is replaced when a batch made it larger than this. */
+/** An encoding buffer that has grown beyond this size is not reused. */
 const REUSED_BUFFER_BYTES_MAX = 4 << 20;
-/** Delay before a write that failed for lack of space is repeated. */
+/** Delay before a write that failed for lack of space is retried. */
 const WRITE_RETRY_MS = 100;
-/** `space` returns 'full' after this many failures of one write. Until then, deleting the next segment may still help. */
+/** `spaceStatus` is 'full' after this many failures of one write. Until then, deleting the next segment may help. */
 const WRITE_FAILURES_UNTIL_FULL = 4;
 
 export interface WriteAheadLogOptions<Header extends EntryBatchHeader> extends LogRecoveryOptions<Header> {
-  /** Length of new segments; default SEGMENT_BYTES. */
+  /** Size of new segments. Default: 64 MiB. */
   readonly segment_bytes?: number;
-  /** Called at most once, when the disk failed: nothing more becomes durable and the process has to end. */
+  /** Called at most once, if the disk fails. Nothing more becomes durable, and the process must exit. */
   readonly fatal: (error: FileError) => void;
 }
 
 /**
  * 'low': there is no space for the next segment. 'full': in addition, the current segment is nearly used up, or writes
- * to it keep failing. Both states end by themselves when there is free space again.
+ * to it keep failing. Both states clear automatically once space is freed.
  */
 export type LogSpaceStatus = 'ok' | 'low' | 'full';
 
-/** The result of `openLog`. */
 export interface OpenedLog<Header extends EntryBatchHeader> {
   readonly log: WriteAheadLog;
   readonly recoveredLog: RecoveredGroups<Header>;
 }
 
-/** Opens the log in a folder, or begins one. Fails with StorageError when the log is damaged or has an unknown format. */
+/** Recovers or creates the write-ahead log. Fails with StorageError if it is corrupt or of an unknown format. */
 export function openLog<Header extends EntryBatchHeader>(
   options: WriteAheadLogOptions<Header>,
   done: Callback<OpenedLog<Header> | null>,
@@ -99,9 +96,8 @@ export function openLog<Header extends EntryBatchHeader>(
 }
 
 export class WriteAheadLog {
-  /** Durations of writes. Each write is a sync too. */
+  /** Durations of the log's writes, each of which includes a sync. */
   readonly syncDurations = new DurationHistogram();
-  /** Number of runs that were read. */
   readCount = 0;
   readonly #scheduler: Scheduler;
   readonly #directory: string;
@@ -109,17 +105,16 @@ export class WriteAheadLog {
   readonly #segmentFiles: SegmentFiles;
   readonly #hardStates = new Map<string, GroupHardState>();
   #segment: Segment;
-  /** Where the next batch goes. */
+  /** Offset of the next write batch in the current segment. */
   #position: number;
-  /** Number of the next batch. */
   #nextBatchNumber: number;
   readonly #inventory: SegmentInventory;
-  /** Starts that recovery found necessary. They are written with the next batch. */
+  /** Start records that recovery requires. They are written with the next write batch. */
   #pendingStarts: readonly StartRecord[];
   readonly #deleter: SegmentDeleter;
   #buffer: Buffer = Buffer.alloc(0);
   #appendState: 'no' | 'waiting' | 'writing' = 'no';
-  /** How often the current batch has failed for lack of space. */
+  /** How often the current write batch has failed for lack of space. */
   #writeFailures = 0;
   #writeRetry: Timer | null = null;
   #hasFailed = false;
@@ -164,9 +159,9 @@ export class WriteAheadLog {
   }
 
   /**
-   * Makes a batch durable, then calls `done` with the places of its runs, in order. The next append may start inside `done`, not before. Runs must not change
-   * until then. If the disk has no space for the batch, the append waits. After `fatal`, `done` is never called; after `close`, only for an append
-   * that was being written.
+   * Makes a write batch durable, then calls `done` with the locations of its entry batches, in order. Until then the
+   * entry batches must not change and no other append can begin. If the disk is full, the append waits. `done` is never
+   * called after `fatal`, and after `close` only if the write was already in progress.
    */
   append(batch: WriteBatch, done: (locations: LogLocation[]) => void): void {
     if (this.#hasFailed || this.#isClosed || this.#onClosed !== null) return;
@@ -179,10 +174,7 @@ export class WriteAheadLog {
     else this.#writeToNextSegment(this.#asFirstBatch(batch), done);
   }
 
-  /**
-   * Reads the run at `place`. Fails with StorageError ROT when its bytes are damaged, and with ReleasedError when its segment was removed before the read
-   * began.
-   */
+  /** Reads one entry batch. Fails with StorageError ROT if it is corrupt, or CompactedError if it was deleted. */
   read(location: LogLocation, done: Callback<Buffer>): void {
     const { segment, offset, length } = location;
     this.readCount++;
@@ -212,25 +204,25 @@ export class WriteAheadLog {
   }
 
   /**
-   * Entries of the group up to `index` are no longer needed: a durable checkpoint replaces them, and nobody is going to read them. Removes, in the background,
-   * the oldest segments that no group needs. Has to be called anew after a start.
+   * Declares that a durable checkpoint replaces the group's entries up to `index`, which will not be read again.
+   * Deletes unneeded segments in the background. Releases are not persisted, so repeat the call after a restart.
    */
   release(group: string, index: number): void {
     this.#inventory.release(group, index);
     this.#deleteUnneededSegments();
   }
 
-  /** The group, and its entry, that keep the oldest remaining segment from being removed; null when that segment is the one being written to. */
+  /** Returns the group and entry that prevent deleting the oldest segment, or null if no sealed one is needed. */
   findPin(): SegmentPin | null {
     return this.#inventory.findPin(this.#position);
   }
 
-  /** Bytes of log in all segments, without the segment made in advance. */
+  /** Size of the log in all segments, excluding the preallocated segment. */
   usedBytes(): number {
     return this.#inventory.sealed_bytes + this.#position;
   }
 
-  /** Waits for a running append, removal and reads, then closes all files. Nothing may be read after this call. */
+  /** Waits for the append, deletion and reads in progress, then closes all files. No reads are allowed afterwards. */
   close(done: () => void): void {
     this.#onClosed = done;
     this.#writeRetry?.cancel();
@@ -238,13 +230,13 @@ export class WriteAheadLog {
     this.#closeIfIdle();
   }
 
-  /** A batch with the starts that the log itself adds. */
+  /** Adds the pending start records from recovery to a write batch, and resolves all its start records. */
   #resolveBatch({ hardStates, starts, entryBatches }: WriteBatch): ResolvedWriteBatch {
     const resolvedStarts = [...this.#pendingStarts, ...starts].map((start) => this.#inventory.resolveStart(start));
     return { hardStates, endMarkers: [], starts: resolvedStarts, entryBatches };
   }
 
-  /** A batch as the first one of a segment: it repeats all hard states and marks, so that only entries of older segments are still needed. */
+  /** A segment's first batch repeats all hard states and end markers, so older segments matter only for entries. */
   #asFirstBatch(batch: WriteBatch): ResolvedWriteBatch {
     return {
       ...this.#resolveBatch(batch),
@@ -281,7 +273,7 @@ export class WriteAheadLog {
     });
   }
 
-  /** If the log is closed or fails while the write waits for space, `done` is not called. */
+  /** If the log closes or fails while the write is waiting for space, `done` is not called. */
   #writeWithRetry(position: number, bytes: Buffer, done: Callback): void {
     this.#appendState = 'writing';
     this.#segment.file.write(position, bytes, (error) => {
@@ -301,27 +293,26 @@ export class WriteAheadLog {
     });
   }
 
-  /** A batch has become durable. */
   #onBatchDurable({ starts, entryBatches }: ResolvedWriteBatch, length: number, done: () => void): void {
     this.#position += length;
     this.#nextBatchNumber++;
     this.#pendingStarts = [];
     for (const start of starts) this.#inventory.applyStart(start);
     for (const entryBatch of entryBatches) this.#inventory.applyEntryBatch(entryBatch);
-    // Not earlier: so there is never more than one segment behind one that has no durable batch.
+    // Preallocate only now, so that at most one segment ever follows a segment without a durable batch.
     this.#preallocator.preallocate();
     this.#deleteUnneededSegments();
     done();
   }
 
-  /** The buffer for a batch. One is enough, since only one batch is written at a time. */
+  /** Returns the encoding buffer. One is enough, because only one batch is written at a time. */
   #encodingBuffer(length: number): Buffer {
     if (length > this.#buffer.length || this.#buffer.length > REUSED_BUFFER_BYTES_MAX)
       this.#buffer = Buffer.allocUnsafeSlow(length <= REUSED_BUFFER_BYTES_MAX ? ceilPowerOfTwo(length) : length);
     return this.#buffer.subarray(0, length);
   }
 
-  /** Removes segments that nobody needs. Not while the current segment is empty, because the newest hard states are in the one before it then. */
+  /** Does nothing while the current segment is empty, because the newest hard states are then in the previous one. */
   #deleteUnneededSegments(): void {
     if (this.#hasFailed || this.#isClosed || this.#onClosed !== null || this.#position === SEGMENT_HEADER_BYTES) return;
     this.#deleter.deleteOldest((error) => {

@@ -1,34 +1,33 @@
 /**
- * Notices a state store that kills the process. LMDB trusts the pages that it maps: instead of an error, a rotten page may end the process when the store is
- * opened or its rows are read back, and again at every start. So a mark is made durable before a state store is opened, and removed when everything is loaded.
- * A process that finds the marks of two attempts has to find out first what ended them: kills and power cuts, which say nothing about the state store and may
- * meet all nodes alike, or the state store itself.
+ * Detects a state store that crashes the process. LMDB trusts the pages that it maps, so a corrupt page can kill the
+ * process while the store is being loaded, on every start. A durable marker file is therefore created before the store
+ * is opened, and removed once it is loaded. A process that finds the markers of two attempts must first determine the
+ * cause: the store itself, or kills and power failures, which can hit all nodes together.
  */
 import { type Callback, type FileSystem, isOutOfSpace } from '../world/world.js';
 import { makeDurableDirectory } from './folder.js';
 import { DATA_FILE } from './lmdb.js';
 
-/** Attempts in a row that may end without removing their marks. */
+/** After this many consecutive incomplete attempts to load the state store, it must be inspected first. */
 export const OPEN_ATTEMPTS_MAX = 2;
 
-/** Files in the folder of the state store, so that they move with it when it is set aside. */
+/** The markers are files in the state store's directory, so that they are quarantined with it. */
 const MARKER_FILES = Array.from({ length: OPEN_ATTEMPTS_MAX }, (_, i) => `opening-${i + 1}`);
 
-/** An attempt to open and load a state store. */
 export interface StoreOpenAttempt {
-  /** Too many earlier attempts left their marks: another process has to inspect the state store first. */
+  /** True if too many earlier attempts did not complete, so a child process must inspect the store first. */
   readonly needsInspection: boolean;
-  /** Removes the marks. Call it when everything is loaded, when loading failed with an error, or when the state store was set aside. */
+  /** Removes the markers. Call this once loading has succeeded or returned an error, or the store is quarantined. */
   finish(done: Callback): void;
 }
 
-/** To be called before the state store in `folder` is opened. The folder is made when it is missing. */
+/** Call this before opening the state store in `directory`, which is created if it is missing. */
 export function beginOpenAttempt(files: FileSystem, directory: string, done: Callback<StoreOpenAttempt | null>): void {
   makeDurableDirectory(files, directory, (directoryError) => {
     if (directoryError) return done(directoryError, null);
     files.list(directory, (listError, names) => {
       if (listError) return done(listError, null);
-      // Without a database there is nothing that could have rotted.
+      // Without a database file, nothing can be corrupt.
       if (!names.includes(DATA_FILE))
         return done(null, { needsInspection: false, finish: (onFinished) => onFinished(null) });
       const nextMarker = MARKER_FILES.find((marker) => !names.includes(marker));
@@ -47,10 +46,7 @@ export function beginOpenAttempt(files: FileSystem, directory: string, done: Cal
   });
 }
 
-/**
- * A full disk must not stop a node. A missing mark only delays the detection of a corrupt state store, and a leftover
- * mark only causes an inspection.
- */
+/** A full disk must not stop a node: a missing marker only delays detection, and a leftover causes an inspection. */
 function ignoreFullDisk(done: Callback): Callback {
   return (error) => done(isOutOfSpace(error) ? null : error);
 }
@@ -62,7 +58,7 @@ function createMarker(files: FileSystem, directory: string, name: string, done: 
   });
 }
 
-/** Removes the last mark first: if this is cut short, the rest must not look like more attempts. */
+/** Removes the last marker first, so that an interrupted removal does not look like additional attempts. */
 function removeMarkers(files: FileSystem, directory: string, done: Callback): void {
   const removeFrom = (index: number): void => {
     const name = MARKER_FILES[index];

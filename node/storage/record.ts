@@ -1,87 +1,82 @@
 /**
- * The format of the log: batches of records. All numbers are big-endian. One write and one sync make a batch durable. It starts at a sector and fills whole
- * sectors, with zeros behind its last record:
+ * The format of the write-ahead log: write batches of records, with big-endian numbers. One write and one sync make a
+ * batch durable. A batch starts at a sector boundary and is padded with zeros to whole sectors:
  *
- *   u32 "CBAT" · u32 bytes of records · u32 number of records · u32 sectors of this batch that are all zero · u48 number of the
- *   batch, counted from 1 through all segments · u16 0 · u32 crc of the head up to here · the records
+ *   u32 "CBAT" · u32 bytes of records · u32 number of records · u32 number of all-zero sectors in this batch ·
+ *   u48 batch number, counted from 1 across segments · u16 0 · u32 CRC of the header so far · the records
  *
  * A record:
  *
- *   u32 crc of the rest of the record · u8 kind · u8 length of group · u16 0 · u32 length of body · group (UTF-8) · body
+ *   u32 CRC of the rest · u8 kind · u8 length of group · u16 0 · u32 length of body · group (UTF-8) · body
  *
- * The body of a hard state: u48 term, vote (UTF-8). Of a run: not interpreted here. Of a mark: u48 index. Of a start: u48 index, u48 term, u8 1 if entries
- * behind the index stay, else 0. The initial value of each crc depends on the place in the log, so that bytes written to a wrong place never pass.
+ * Bodies by kind. Hard state: u48 term, vote (UTF-8). Entry batch: opaque. End marker: u48 index. Start: u48 index, u48
+ * term, u8 1 if later entries are kept, else 0. Each CRC is seeded with its location, to detect misdirected writes.
  *
- * Segments are full of zeros before they are used, and a disk writes each sector as a whole. So a batch that was cut short by a power cut has more zero sectors
- * than its head says. A batch that lacks no sector was written completely; if its checksums are wrong nevertheless, its bytes have changed since.
+ * Segments are zero-filled before use, and a disk writes each sector atomically. A batch that a power failure has torn
+ * therefore has more zero sectors than its header states. A batch with no missing sector was written completely, so a
+ * wrong checksum means that it was corrupted later.
  */
 import { crc32 } from 'node:zlib';
 
-/** The bytes that a disk writes as a whole. Newer disks write more at once, which does no harm. */
+/** The unit that a disk writes atomically. Newer disks have larger sectors, which is harmless. */
 export const SECTOR_BYTES = 512;
 
-/** Kinds of records. Numbers are never used twice. */
+/** These numbers are stored on disk and must never be reused. */
 export const RECORD_KIND = { hardState: 1, entryBatch: 2, endMarker: 3, start: 4 } as const;
 
-/** Term and vote of a group: they have to be durable before a vote or an entry of that term leaves the node. */
+/** A Raft group's term and vote. They must be durable before the node sends a vote or an entry of that term. */
 export interface GroupHardState {
   readonly group: string;
-  /** 0 to 2^48 - 1. */
+  /** From 0 to 2^48 - 1. */
   readonly term: number;
-  /** '' when there is no vote in `term`. */
+  /** The candidate that this node voted for in `term`, or ''. */
   readonly vote: string;
 }
 
-/** What the log needs to know of a run. */
 export interface EntryBatchHeader {
   readonly group: string;
-  /** Index of the first entry. */
   readonly first: number;
   /** Number of entries, at least one. */
   readonly count: number;
   readonly term: number;
 }
 
-/** The last entry that a snapshot replaces in the log of a group. */
+/** Restarts a Raft group's log after the last entry that a snapshot replaces. */
 export interface StartRecord {
   readonly group: string;
   readonly index: number;
   readonly term: number;
 }
 
-/** What is appended together: after a crash all of it is there, or nothing. The parts take effect in this order. */
+/** Records that are appended atomically. They take effect in the order of these fields. */
 export interface WriteBatch {
   readonly hardStates: readonly GroupHardState[];
-  /**
-   * Removes entries of the group up to `index`, or all entries if the one at `index` does not have that term. The snapshot that replaces them has to be
-   * durable.
-   */
+  /** Each removes entries up to `index`, or all if that entry has another term. Its snapshot must be durable. */
   readonly starts: readonly StartRecord[];
-  /** Each run continues its group's log, or replaces it from the run's first entry on. */
+  /** Each entry batch continues its group's log, or replaces the log from the batch's first index on. */
   readonly entryBatches: readonly (EntryBatchHeader & { readonly bytes: Buffer })[];
 }
 
-/** Where the log of a group ended when a segment was begun: needed once older segments are removed. */
+/** A Raft group's last log index when a segment began. Recovery needs it once older segments are deleted. */
 export interface EndMarker {
   readonly group: string;
-  /** Index of the last entry. */
   readonly index: number;
 }
 
-/** A start, with its effect on the log that it is written to. */
+/** A start record together with its effect on the existing log. */
 export interface ResolvedStartRecord extends StartRecord {
-  /** True when entries behind `index` stay. */
+  /** True if the entries after `index` stay in the log. */
   readonly keepsSuffix: boolean;
 }
 
-/** A batch with what the log itself adds. */
+/** A write batch with the records that the write-ahead log itself adds. */
 export interface ResolvedWriteBatch extends WriteBatch {
-  /** Only in the first batch of a segment: one mark for each group with entries. */
+  /** One per Raft group with entries in the first batch of a segment, and empty in all other batches. */
   readonly endMarkers: readonly EndMarker[];
   readonly starts: readonly ResolvedStartRecord[];
 }
 
-/** Where a record is. `length` covers the whole record: `recordOverhead` more than its body. */
+/** The position of a record in the write-ahead log. `length` includes the record's header and group name. */
 export interface LogLocation {
   readonly segment: number;
   readonly offset: number;
@@ -89,16 +84,15 @@ export interface LogLocation {
 }
 
 export interface WriteBatchHeader {
-  /** Length of the whole batch in the file, a multiple of SECTOR_BYTES. */
+  /** Length of the whole write batch on disk, a multiple of `SECTOR_BYTES`. */
   readonly length: number;
-  /** Bytes of records. */
   readonly payload_bytes: number;
   readonly recordCount: number;
   readonly zero_sectors: number;
   readonly batchNumber: number;
 }
 
-/** A record whose checksum is right. `body` is a view. */
+/** A record with a valid checksum. `body` is a view into the read buffer. */
 export interface LogRecord {
   readonly kind: number;
   readonly group: string;
@@ -114,12 +108,11 @@ const INDEX_BYTES = 6;
 const START_BODY_BYTES = INDEX_BYTES + TERM_BYTES + 1;
 const ZEROS = Buffer.alloc(1 << 20);
 
-/** Bytes of a record besides its body. */
 function recordOverhead(group: string): number {
   return RECORD_HEADER_BYTES + Buffer.byteLength(group);
 }
 
-/** Length of a batch in the file, a multiple of SECTOR_BYTES. */
+/** Returns the length of a write batch on disk, a multiple of `SECTOR_BYTES`. */
 export function writeBatchLength(batch: ResolvedWriteBatch): number {
   let length = BATCH_HEADER_BYTES;
   for (const { group, vote } of batch.hardStates)
@@ -130,12 +123,11 @@ export function writeBatchLength(batch: ResolvedWriteBatch): number {
   return roundUpToSectors(length);
 }
 
-/** `bytes`, rounded up to whole sectors. */
 export function roundUpToSectors(bytes: number): number {
   return Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
 }
 
-/** Encodes a batch for `offset` of `segment` into a buffer of exactly its length. Returns the places of its runs. */
+/** Encodes a write batch into a buffer of exactly its length. Returns the locations of its entry batches. */
 export function encodeWriteBatch(
   target: Buffer,
   batch: ResolvedWriteBatch,
@@ -145,7 +137,6 @@ export function encodeWriteBatch(
 ): LogLocation[] {
   let position = BATCH_HEADER_BYTES;
   let recordCount = 0;
-  /** Writes a record. `fill` writes the body at the offset that it gets. */
   const addRecord = (kind: number, group: string, length: number, writeBody: (bodyAt: number) => void): LogLocation => {
     const start = position;
     const bodyAt = writeRecordHeader(target, start, kind, group, length);
@@ -183,7 +174,7 @@ export function encodeWriteBatch(
   return locations;
 }
 
-/** The head of the batch at `offset` of `segment`; null when there is none. `bytes` holds its first sector or more. */
+/** Returns null if there is no valid header. `bytes` must contain at least the batch's first sector. */
 export function decodeBatchHeader(bytes: Buffer, segment: number, offset: number): WriteBatchHeader | null {
   if (bytes.readUInt32BE(0) !== BATCH_MAGIC) return null;
   const crc = crc32(bytes.subarray(0, BATCH_HEADER_BYTES - 4), crcSeed(segment, offset));
@@ -198,7 +189,7 @@ export function decodeBatchHeader(bytes: Buffer, segment: number, offset: number
   };
 }
 
-/** The records of a whole batch; or, as a number, where in the batch the first damage is. Every byte of the batch is checked. */
+/** Verifies every byte of a write batch. Returns its records, or the offset in it of the first corruption. */
 export function decodeRecords(
   bytes: Buffer,
   header: WriteBatchHeader,
@@ -218,7 +209,7 @@ export function decodeRecords(
   return isAllZero(bytes.subarray(end)) ? records : end;
 }
 
-/** The record at the beginning of `bytes`, which are from `offset` of `segment`; null when it is damaged or there is none. */
+/** Decodes the record at the start of `bytes`, read from `offset` of `segment`. Null if corrupt or missing. */
 export function decodeRecord(bytes: Buffer, segment: number, offset: number): LogRecord | null {
   if (bytes.length < RECORD_HEADER_BYTES) return null;
   const groupEnd = RECORD_HEADER_BYTES + (bytes[5] ?? 0);
@@ -233,24 +224,20 @@ export function decodeRecord(bytes: Buffer, segment: number, offset: number): Lo
   };
 }
 
-/** The hard state in a record of that kind. */
 export function decodeHardState({ group, body }: LogRecord): GroupHardState {
   return { group, term: body.readUIntBE(0, TERM_BYTES), vote: body.toString('utf8', TERM_BYTES) };
 }
 
-/** The mark in a record of that kind. */
 export function decodeEndMarker({ group, body }: LogRecord): EndMarker {
   return { group, index: body.readUIntBE(0, INDEX_BYTES) };
 }
 
-/** The start in a record of that kind. */
 export function decodeStartRecord({ group, body }: LogRecord): ResolvedStartRecord {
   const index = body.readUIntBE(0, INDEX_BYTES);
   const term = body.readUIntBE(INDEX_BYTES, TERM_BYTES);
   return { group, index, term, keepsSuffix: body[INDEX_BYTES + TERM_BYTES] === 1 };
 }
 
-/** How many sectors of `bytes` are all zero. */
 export function countZeroSectors(bytes: Buffer): number {
   let count = 0;
   for (let position = 0; position < bytes.length; position += SECTOR_BYTES)
@@ -258,10 +245,9 @@ export function countZeroSectors(bytes: Buffer): number {
   return count;
 }
 
-/** True when `bytes` from `from` to `to` are all zero. */
 export function isAllZero(bytes: Buffer, from = 0, to = bytes.length): boolean {
   for (let position = from; position < to; position += ZEROS.length) {
-    // Most other sectors do not begin with a zero.
+    // Fast path: most non-zero sectors begin with a non-zero byte.
     if (bytes[position] !== 0) return false;
     const end = Math.min(position + ZEROS.length, to);
     if (bytes.compare(ZEROS, 0, end - position, position, end) !== 0) return false;
@@ -269,17 +255,17 @@ export function isAllZero(bytes: Buffer, from = 0, to = bytes.length): boolean {
   return true;
 }
 
-/** Zeros to write, at most 1 MiB. Not to be changed. */
+/** Returns up to 1 MiB of zeros from a shared buffer, which must not be modified. */
 export function zeros(length: number): Buffer {
   return ZEROS.subarray(0, length);
 }
 
-/** The initial value of a crc: different for any two places of one segment, and for the same offset of any two segments. */
+/** The CRC seed differs between any two offsets of a segment, and between any two segments at the same offset. */
 function crcSeed(segment: number, offset: number): number {
   return (Math.imul(segment, 0x9e3779b1) + offset) >>> 0;
 }
 
-/** Writes the head of a record except its crc, and the group. Returns where the body goes. */
+/** Writes a record's header, except its CRC, and the group name. Returns the offset of the body. */
 function writeRecordHeader(target: Buffer, position: number, kind: number, group: string, length: number): number {
   const groupLength = target.write(group, position + RECORD_HEADER_BYTES);
   target[position + 4] = kind;

@@ -1,4 +1,4 @@
-/** Reads the log when a node starts: all segments in order, checked to the last byte, and what they hold of each group. */
+/** Recovers the write-ahead log at startup: verifies every byte of every segment and replays the records. */
 import type { Scheduler } from '../../protocol/env.js';
 import { type AsyncStep, forEachLimited } from '../world/done.js';
 import { type Callback, type FileError, type FileSystem, isOutOfSpace } from '../world/world.js';
@@ -17,42 +17,40 @@ import {
   writeZeros,
 } from './segment.js';
 
-/** Delay before a repair that failed for lack of space is repeated. */
 const DISK_FULL_RETRY_MS = 250;
 
-/** The log after recovery: complete, repaired where a batch was cut short, and durable. */
+/** The state of the write-ahead log after recovery. Any torn write is cleared, and the log is durable. */
 export interface LogRecovery<Header extends EntryBatchHeader> {
   readonly recovered: RecoveredGroups<Header>;
-  /** The segment to go on with; null when there is no log yet. */
+  /** The segment to append to, or null if there is no log yet. */
   readonly current: Segment | null;
-  /** Where in `current` the next batch goes. */
+  /** Offset of the next write batch in `current`. */
   readonly position: number;
-  /** Number of the next batch. */
   readonly nextBatchNumber: number;
-  /** The segment behind `current`, made in advance. */
+  /** The preallocated segment that follows `current`, if any. */
   readonly preallocated: Segment | null;
   readonly inventory: SegmentInventory;
-  /** Checkpoints that the log does not continue. They have to be written before further records of their groups. */
+  /** Start records for checkpoints that the log does not continue. They must precede their groups' next records. */
   readonly starts: readonly StartRecord[];
 }
 
 export interface LogRecoveryOptions<Header extends EntryBatchHeader> {
   readonly files: FileSystem;
   readonly scheduler: Scheduler;
-  /** The absolute path of the log's directory, which is created if it is missing. */
+  /** Absolute path of the log's directory, which is created if it is missing. */
   readonly directory: string;
   /**
-   * The last entry that each Raft group's checkpoint replaces. The log must reach back to that entry, or to the start if
-   * the group has no checkpoint. Recovery returns only later entry batches.
+   * The last entry in each Raft group's checkpoint. The log must reach back to that entry, or to the beginning if the
+   * group has no checkpoint. Recovery returns only later entry batches.
    */
   readonly checkpoints: ReadonlyMap<string, CheckpointEntry>;
-  /** Decodes what recovery returns of an entry batch. Must not retain `bytes`. If it throws, the log is rejected. */
+  /** Decodes the header of an entry batch. Must not retain `bytes`. If it throws, the log is rejected. */
   readonly decodeHeader: (bytes: Buffer) => Header;
   /** Called once if recovery has to wait for free space. */
   readonly onWaitForSpace?: () => void;
 }
 
-/** Reads the log in `folder`, which is made when it is missing. Fails with StorageError when the log is damaged or has an unknown format. */
+/** Fails with StorageError if the log is corrupt or has an unknown format. */
 export function recoverLog<Header extends EntryBatchHeader>(
   options: LogRecoveryOptions<Header>,
   done: Callback<LogRecovery<Header> | null>,
@@ -60,7 +58,6 @@ export function recoverLog<Header extends EntryBatchHeader>(
   new LogRecoverer(options, done).start();
 }
 
-/** A segment and the result of scanning it. */
 interface ScannedSegment {
   readonly segment: Segment;
   readonly scan: SegmentScan;
@@ -70,11 +67,11 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   readonly #options: LogRecoveryOptions<Header>;
   readonly #done: Callback<LogRecovery<Header> | null>;
   readonly #replay: LogReplay<Header>;
-  /** The last segment that has a batch, or the first segment. */
+  /** The last segment that contains a write batch, or else the first segment. */
   #current: ScannedSegment | null = null;
-  /** Segments behind `current` that have no whole batch. There may be remains of one that was cut short. */
+  /** Segments after `current` that have no complete write batch. They can contain a torn one. */
   #emptySegments: ScannedSegment[] = [];
-  /** Number of the next batch; null before the first batch of a log whose beginning was removed. */
+  /** Null until the first write batch is read, if the log's oldest segments were deleted. */
   #nextBatchNumber: number | null = 1;
   #hasWaited = false;
 
@@ -89,7 +86,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     const listSegments = this.#orFail(() => files.list(directory, removeTemporaries));
     const removeTemporaries = this.#orFail((names: string[]) => {
       const parsed = names.map(parseSegmentName).filter((name) => name !== null);
-      // These segments were being created when the node stopped.
+      // Delete the segments that were still being created when the node stopped.
       const temporaries = parsed
         .filter(({ isComplete }) => !isComplete)
         .map(({ id }) => segmentPath(directory, id, 'tmp'));
@@ -100,7 +97,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     makeDurableDirectory(files, directory, listSegments);
   }
 
-  /** Reads the segments in order. They are removed only from the front, one after the other, so no number may be missing. */
+  /** Reads the segments in order. They are only deleted oldest first, so a gap in their numbers is corruption. */
   #readSegments(ids: readonly number[], position = 0): void {
     const id = ids[position];
     if (id === undefined) {
@@ -128,7 +125,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     });
   }
 
-  /** Counts a segment as begun with its first batch; the first segment also without one. */
+  /** Registers a segment with the replay: at its first write batch, or without one if it is the first segment. */
   #beginSegment(segment: Segment): void {
     this.#replay.beginSegment(segment.id, this.#current?.scan.end ?? 0);
   }
@@ -142,19 +139,19 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     };
   }
 
-  /** Decides what a scanned segment is: the new current one, or one without a batch. */
+  /** Classifies a scanned segment as the new current segment or as empty. */
   #classifySegment(segment: Segment, scan: SegmentScan, next: () => void): void {
     const current = this.#current;
     const reject = (path: string, offset: number, problem: string) =>
       segment.file.close(() => this.#fail(new StorageError('ROT', path, offset, problem)));
     const isUnused = scan.batchCount === 0 && scan.tornEnd === scan.end;
     if (!isUnused && current !== null && current.scan.tornEnd > current.scan.end) {
-      // A later segment is used only once this one is complete and durable, so its last batch cannot just have been cut short.
+      // A later segment is used only after this one is durable, so the bad batch cannot be a torn write.
       reject(current.segment.path, current.scan.end, 'a write batch is corrupt');
       return;
     }
     if (current === null && scan.batchCount === 0 && segment.id > 1) {
-      // Older segments are removed only after the first batch of this one is durable.
+      // Older segments are deleted only after this segment's first batch is durable, so that batch must exist.
       reject(segment.path, SEGMENT_HEADER_BYTES, 'all write batches of the log segment are missing');
       return;
     }
@@ -170,7 +167,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     closeAll(previous, next);
   }
 
-  /** Decides how to go on after all segments have been read. */
+  /** Validates the replay and repairs any torn write, after all segments have been read. */
   #finishRecovery(): void {
     const current = this.#current;
     const { recovered, inventory, starts } = this.#replay;
@@ -200,8 +197,8 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   }
 
   /**
-   * Removes a segment that has only the remains of a batch: later they would make a batch that is cut short in the segment before look like damage. Zeros over
-   * the remains are no solution: until those are durable, the next start could not tell whether the remains come back.
+   * Deletes a segment with only a torn write, which would make a later torn write in the previous segment look like
+   * corruption. Zeroing is not enough: until the zeros are durable, a restart cannot know if the torn data returns.
    */
   #deleteTornSegment({ segment }: ScannedSegment, done: () => void): void {
     this.#emptySegments = [];
@@ -209,16 +206,16 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   }
 
   /**
-   * Clears the remains of a batch that was cut short, behind the last whole one. It writes zeros even where zeros are read: if an earlier start cleared the
-   * remains and its sync failed, the system shows zeros that it never writes, and the remains come back with the next power cut.
+   * Zeroes the segment after its last complete batch, even where it reads as zeros. After a failed sync in an earlier
+   * start, those zeros may exist only in the page cache, and a power failure would bring the torn data back.
    */
   #zeroTail({ segment, scan }: ScannedSegment, done: () => void): void {
     this.#withRetry((next) => writeZeros(segment.file, scan.end, segment.size, this.#options, next), done);
   }
 
   /**
-   * Clears the remains of a batch that was cut short, and makes the last whole batch durable: the node may have died before that batch was synced. It is
-   * written again, because after a failed sync the system may show bytes that it never writes.
+   * Clears any torn write and makes the last complete batch durable, because the node may have crashed before syncing
+   * it. The batch is rewritten, because after a failed sync the page cache can show bytes that never reach the disk.
    */
   #repairTail(scanned: ScannedSegment, done: () => void): void {
     const { segment, scan } = scanned;
@@ -232,8 +229,8 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   }
 
   /**
-   * Repeats a step until the disk has space for it: on a copy-on-write file system, overwriting needs new blocks. The
-   * node must not act on its log before the repair is durable, so it waits. The preallocated segment is deleted first.
+   * Retries a step until the disk has space, which even an overwrite needs on a copy-on-write file system. The node
+   * must wait, because it cannot act on its log until the repair is durable. Deletes the preallocated segment first.
    */
   #withRetry(step: AsyncStep, done: () => void): void {
     const { files, scheduler, onWaitForSpace } = this.#options;
@@ -248,12 +245,11 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     });
   }
 
-  /** All segments that are open. */
   #openSegments(): Segment[] {
     return [...(this.#current === null ? [] : [this.#current]), ...this.#emptySegments].map(({ segment }) => segment);
   }
 
-  /** A callback that calls `next`, or ends the recovery when there is an error. */
+  /** Returns a callback that calls `next` on success, and fails the recovery on an error. */
   #orFail<T>(next: (value: T) => void): Callback<T> {
     return (error, value) => (error ? this.#fail(error) : next(value));
   }

@@ -1,11 +1,11 @@
-/** Removes segments that nobody needs from the front of the log, one at a time. */
+/** Deletes unneeded segments of the write-ahead log, oldest first and one at a time. */
 import type { Scheduler, Timer } from '../../protocol/env.js';
 import { type Callback, type FileSystem, isOutOfSpace } from '../world/world.js';
 import type { SegmentInventory } from './inventory.js';
 import { removeSegment } from './segment.js';
 import type { SegmentFiles } from './segment-files.js';
 
-/** Delay before a removal that failed for lack of space is repeated. */
+/** Delay before a deletion that failed for lack of space is retried. */
 const DELETE_RETRY_MS = 1000;
 
 interface SegmentDeleterOptions {
@@ -13,15 +13,12 @@ interface SegmentDeleterOptions {
   readonly scheduler: Scheduler;
   readonly directory: string;
   readonly inventory: SegmentInventory;
-  /** Segments that are open for reading. */
   readonly segmentFiles: SegmentFiles;
 }
 
 export class SegmentDeleter {
-  /** True while a segment is being removed. */
   isDeleting = false;
   readonly #options: SegmentDeleterOptions;
-  /** The newest segment that was removed or is being removed. */
   #lastDeleted = 0;
   #retryTimer: Timer | null = null;
   #isClosed = false;
@@ -30,15 +27,14 @@ export class SegmentDeleter {
     this.#options = options;
   }
 
-  /** True when the segment was removed or is being removed: it must not be read any more. */
+  /** True if the segment was deleted or is being deleted, so it must not be read. */
   isDeleted(segment: number): boolean {
     return segment <= this.#lastDeleted;
   }
 
   /**
-   * Removes the oldest segment if no group needs it. Does nothing while another removal is in progress. On a
-   * copy-on-write file system even a removal can fail for lack of space: it is then repeated, and `done` is called
-   * after each attempt, without an error.
+   * Deletes the oldest segment if it is unneeded and no deletion is in progress. On a copy-on-write file system, even a
+   * deletion can fail for lack of space. It is then retried, and each attempt calls `done` without an error.
    */
   deleteOldest(done: Callback): void {
     const { files, scheduler, directory, inventory, segmentFiles } = this.#options;
@@ -56,11 +52,10 @@ export class SegmentDeleter {
       this.#retryTimer = null;
       this.deleteOldest(done);
     };
-    // Running reads of the segment may finish.
+    // Reads of the segment that are in progress finish first.
     segmentFiles.retire(oldestSegment, () => removeSegment(files, directory, oldestSegment, onDeleted));
   }
 
-  /** Stops repeating a failed removal. */
   close(): void {
     this.#isClosed = true;
     this.#retryTimer?.cancel();

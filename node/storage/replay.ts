@@ -1,4 +1,4 @@
-/** Replays the records of a log in order: the result is the hard state of each group, and the runs behind its checkpoint. */
+/** Replays the write-ahead log to find each Raft group's hard state and the entry batches after its checkpoint. */
 import { getOrInsert } from '../../protocol/maps.js';
 import { StorageError } from './errors.js';
 import { SegmentInventory } from './inventory.js';
@@ -15,23 +15,21 @@ import {
 import { SEGMENT_HEADER_BYTES, type Segment, segmentPath } from './segment.js';
 
 /**
- * A run that is still part of the log. When a later run replaced its end, `count` is smaller than in the record at `place`; when the checkpoint covers its
- * beginning, `first` is greater.
+ * An entry batch that is still in the log. Compared with its record on disk, `count` is lower if a later batch replaced
+ * its end, and `first` is higher if the checkpoint covers its beginning.
  */
 export type RecoveredBatch<Header extends EntryBatchHeader> = Header & { readonly location: LogLocation };
 
-/** What the log holds of a group. Term 0 and no vote when there is no hard state in it. */
+/** A Raft group's state in the write-ahead log. Term 0 and no vote if the log has no hard state for it. */
 export interface RecoveredGroup<Header extends EntryBatchHeader> {
   term: number;
   vote: string;
-  /** The runs behind the checkpoint, in the order of their indexes, without gaps. */
+  /** The entry batches after the checkpoint, in index order and without gaps. */
   batches: RecoveredBatch<Header>[];
 }
 
-/** By group. */
 export type RecoveredGroups<Header extends EntryBatchHeader> = Map<string, RecoveredGroup<Header>>;
 
-/** An entry whose effects are durable in a checkpoint, like those of all entries before it. */
 export interface CheckpointEntry {
   readonly index: number;
   readonly term: number;
@@ -39,11 +37,11 @@ export interface CheckpointEntry {
 
 const NO_CHECKPOINT: CheckpointEntry = { index: 0, term: 0 };
 
-/** Call `begin` for each segment and `take` for each of its batches, in order; at the end call `join`. */
+/** Call `beginSegment` for each segment and `applyRecords` for each write batch, in order. Then call `finish`. */
 export class LogReplay<Header extends EntryBatchHeader> {
   readonly recovered: RecoveredGroups<Header> = new Map();
   readonly inventory = new SegmentInventory();
-  /** Checkpoints that the log does not continue. */
+  /** Start records for the checkpoints that the log does not continue. */
   readonly starts: StartRecord[] = [];
   readonly #checkpoints: ReadonlyMap<string, CheckpointEntry>;
   readonly #decodeHeader: (bytes: Buffer) => Header;
@@ -53,7 +51,6 @@ export class LogReplay<Header extends EntryBatchHeader> {
     this.#decodeHeader = decodeHeader;
   }
 
-  /** Further records are in `segment`. `bytes_before`: bytes in use of the segment before it. */
   beginSegment(segment: number, previous_bytes: number): void {
     if (this.inventory.newestSegment !== segment) this.inventory.beginSegment(segment, previous_bytes);
   }
@@ -66,7 +63,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
     return null;
   }
 
-  /** Keeps, for each group, the runs that continue its checkpoint: none if the log contradicts the checkpoint or ends before it. */
+  /** Keeps the entry batches after each group's checkpoint, or none if the log conflicts with it or ends before it. */
   finish(directory: string): StorageError | null {
     const path = segmentPath(directory, this.inventory.oldestSegment);
     for (const group of new Set([...this.recovered.keys(), ...this.#checkpoints.keys()])) {
@@ -78,7 +75,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
         return new StorageError('ROT', path, SEGMENT_HEADER_BYTES, problem);
       }
       const recoveredGroup = this.#groupOf(group);
-      // If the log does not know the term, the entry was removed from it: so it was committed, like everything that the checkpoint covers.
+      // An unknown term means that the entry was compacted. It was then committed, so it matches the checkpoint.
       if (extent.last >= index && (extent.termAt(index) ?? term) === term) dropUpTo(recoveredGroup.batches, index);
       else {
         recoveredGroup.batches = [];
@@ -142,7 +139,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
       return makeError('ROT', `entries of ${group} before ${first} are missing`);
     this.inventory.applyEntryBatch(header);
     truncateFrom(batches, first);
-    // Runs that the checkpoint covers are not kept in memory: a log may have many of them.
+    // Batches that the checkpoint covers are not kept in memory, because a log can have many of them.
     if (first + count - 1 > checkpoint.index) batches.push({ ...header, location: record.location });
     return null;
   }
@@ -156,7 +153,6 @@ export class LogReplay<Header extends EntryBatchHeader> {
   }
 }
 
-/** Removes the entries from index `from` on. */
 function truncateFrom<Header extends EntryBatchHeader>(batches: RecoveredBatch<Header>[], from: number): void {
   for (let last = batches.at(-1); last !== undefined && last.first >= from; last = batches.at(-1)) batches.pop();
   const last = batches.at(-1);
@@ -164,7 +160,6 @@ function truncateFrom<Header extends EntryBatchHeader>(batches: RecoveredBatch<H
     batches[batches.length - 1] = { ...last, count: from - last.first };
 }
 
-/** Removes the entries up to index `to`. */
 function dropUpTo<Header extends EntryBatchHeader>(batches: RecoveredBatch<Header>[], to: number): void {
   const firstKept = batches.findIndex(({ first, count }) => first + count - 1 > to);
   batches.splice(0, firstKept < 0 ? batches.length : firstKept);

@@ -1,4 +1,4 @@
-/** Reads one segment from its start, batch by batch, and decides how it ends: cleanly, with a batch that was cut short, or with damage. */
+/** Reads a log segment batch by batch, and determines whether it ends cleanly, in a torn write or in corruption. */
 import type { Callback, File } from '../world/world.js';
 import { StorageError } from './errors.js';
 import {
@@ -12,33 +12,30 @@ import {
 } from './record.js';
 import { SEGMENT_HEADER_BYTES, type Segment } from './segment.js';
 
-/** The result of scanning a segment. */
 export interface SegmentScan {
   readonly batchCount: number;
-  /** Number of the next batch; null when it may be any. */
+  /** Number of the next write batch, or null if it is unknown. */
   readonly nextBatchNumber: number | null;
-  /** Where the last whole batch starts. */
   readonly lastBatchAt: number;
-  /** Where the next batch goes. */
+  /** Offset at which the next write batch goes. */
   readonly end: number;
-  /** The remains of a batch that was cut short, and never acknowledged, end here. Equal to `end` when there are none. */
+  /** End offset of a torn, and therefore unacknowledged, write batch. Equal to `end` if there is none. */
   readonly tornEnd: number;
 }
 
-/** Bytes that are read at once, unless a batch is longer. */
+/** Size of each read, unless a write batch is larger. */
 const READ_WINDOW_BYTES = 1 << 20;
 
-/** What is known from the segments before this one. */
 export interface ScanContext {
-  /** Number of the next batch; null when the batches before it were removed: then it may be any. */
+  /** Number of the expected write batch, or null if it is unknown because all earlier batches were deleted. */
   readonly nextBatchNumber: number | null;
-  /** Where that batch would be, had it been written to the segment before; null for the first segment. */
+  /** The end of the previous segment's last batch, or null for the first segment. */
   readonly previousEnd: { readonly path: string; readonly offset: number } | null;
 }
 
 /**
- * Calls `visit` with the records of each whole batch; they are valid only during the call. Fails with ROT when a batch is damaged and not merely cut short:
- * when none of its sectors is missing, or when anything follows it.
+ * Calls `visit` with the records of each complete write batch, which are valid only during the call. Fails with ROT if
+ * a bad batch cannot be a torn write, because none of its sectors is missing or because data follows it.
  */
 export function scanSegment(
   segment: Segment,
@@ -58,7 +55,7 @@ export function scanSegment(
     done(error, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd: position });
   const failCorrupt = (offset: number, problem: string) => fail(new StorageError('ROT', path, offset, problem));
 
-  /** Scans until bytes are needed that are not in the window. */
+  /** Scans until it needs bytes that are not in the read window. */
   const scanWindow = (): void => {
     while (position < size) {
       const sector = window.view(position, SECTOR_BYTES);
@@ -98,7 +95,6 @@ export function scanSegment(
     finish(position);
   };
 
-  /** The head of the batch at `at`, or the error that is there instead. */
   const readHeader = (sector: Buffer): WriteBatchHeader | StorageError => {
     const header = decodeBatchHeader(sector, id, position);
     if (header === null) return new StorageError('ROT', path, position, 'the header of a write batch is corrupt');
@@ -126,15 +122,15 @@ export function scanSegment(
     );
   };
 
-  /** Decides on a batch that is wrong at `where`: it was cut short if a sector of it is missing and nothing follows. */
+  /** A batch with a bad checksum is a torn write only if one of its sectors is missing and no data follows it. */
   const classifyBadBatch = (bytes: Buffer, header: WriteBatchHeader, badOffset: number): void => {
     if (countZeroSectors(bytes) <= header.zero_sectors) failCorrupt(position + badOffset, 'a log record is corrupt');
     else checkTail(position + header.length, false);
   };
 
   /**
-   * Checks that there are only zeros from `from` on. With `remains`, when a sector of zeros is where a head belongs, parts of the batch that belongs there may
-   * follow too; but not a later batch, since that would show that this one had been acknowledged.
+   * Checks that the segment has only zeros from `from` on. `allowsTorn` is set if a header sector is all zero: parts of
+   * that batch can then follow, but no later batch, which would prove that the torn one was acknowledged.
    */
   const checkTail = (from: number, allowsTorn: boolean, tornEnd = from): void => {
     if (from >= size) {
@@ -146,7 +142,7 @@ export function scanSegment(
       const { bytes } = window;
       let end = tornEnd;
       for (let i = 0; i < bytes.length; i += SECTOR_BYTES) {
-        // Mostly the rest is all zero.
+        // Fast path: usually the rest of the window is all zero.
         if (isAllZero(bytes, i)) break;
         const sector = bytes.subarray(i, i + SECTOR_BYTES);
         if (isAllZero(sector)) continue;
@@ -164,7 +160,7 @@ export function scanSegment(
   scanWindow();
 }
 
-/** The part of a file that is in memory. The same memory is used for each part: to allocate new memory takes longer than to read. */
+/** The part of a file that is in memory. Its buffer is reused, because allocating takes longer than reading. */
 class ReadWindow {
   readonly #file: File;
   #start = 0;
@@ -175,7 +171,7 @@ class ReadWindow {
     this.#file = file;
   }
 
-  /** The bytes; null when they have to be loaded first. */
+  /** Returns the bytes without copying them, or null if they must be loaded first. */
   view(offset: number, length: number): Buffer | null {
     const from = offset - this.#start;
     return from < 0 || from + length > this.bytes.length ? null : this.bytes.subarray(from, from + length);

@@ -1,17 +1,16 @@
-/** Open files by number, such as the segments of the log: the one that is being written to, and a few that were read lately. */
+/** An LRU cache of open numbered files, such as log segments: the file being written and a few recently read. */
 import type { Callback, File, FileError, FileSystem } from '../world/world.js';
 import { segmentPath } from './segment.js';
 
-/** Files that are kept open without being used. */
+/** Idle files are closed while more than this many files are open. */
 const IDLE_FILES_MAX = 8;
 
 interface OpenFile {
-  /** null while the file is being opened. */
+  /** Null while the file is being opened. */
   file: File | null;
-  /** Number of uses under way. A file in use is never closed. */
   refCount: number;
   waiters: ((error: FileError | null, file: File | null) => void)[];
-  /** Called once the file is closed, which happens as soon as nobody uses it. */
+  /** If set, the file is closed as soon as it is unused, and this callback is then called. */
   onRetired: (() => void) | null;
 }
 
@@ -19,7 +18,7 @@ export class SegmentFiles {
   readonly #files: FileSystem;
   readonly #directory: string;
   readonly #pathOf: (directory: string, segment: number) => string;
-  /** By segment, the one that was used last at the end. */
+  /** Keyed by segment number, least recently used first. */
   readonly #openFiles = new Map<number, OpenFile>();
   #activeReads = 0;
   #onClosed: (() => void) | null = null;
@@ -30,17 +29,15 @@ export class SegmentFiles {
     this.#pathOf = pathOf;
   }
 
-  /** Adds the open file of a segment that is being written to. It stays open at least until `letGo`. */
+  /** Adds the open file of a segment that is being written. It stays open at least until `endWriting`. */
   add(segment: number, file: File): void {
     this.#openFiles.set(segment, { file, refCount: 1, waiters: [], onRetired: null });
   }
 
-  /** Nothing more is written to the segment. */
   endWriting(segment: number): void {
     this.#release(segment);
   }
 
-  /** Reads from a segment's file. */
   read(segment: number, offset: number, length: number, done: Callback<Buffer>): void {
     this.#activeReads++;
     const finish: Callback<Buffer> = (error, bytes) => {
@@ -57,7 +54,7 @@ export class SegmentFiles {
     });
   }
 
-  /** Closes a segment's file once its running reads are over. It must not be read any more. */
+  /** Closes a segment's file once its reads have finished. The segment must not be read afterwards. */
   retire(segment: number, done: () => void): void {
     const entry = this.#openFiles.get(segment);
     if (entry === undefined) {
@@ -68,7 +65,7 @@ export class SegmentFiles {
     this.#closeIfRetired(segment, entry);
   }
 
-  /** Waits for running reads, then closes all files. Nothing may be read after this call. */
+  /** Waits for the reads in progress, then closes all files. No reads are allowed afterwards. */
   close(done: () => void): void {
     this.#onClosed = done;
     this.#closeIfIdle();

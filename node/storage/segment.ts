@@ -1,9 +1,10 @@
 /**
- * Segments: the files of the log. A segment starts with a header of one sector. Everything behind it is filled with zeros before the file gets its final name:
- * so appending changes no metadata of the file system, and sectors that a power cut left out can be told. All numbers are big-endian:
+ * Segments are the files of the write-ahead log. After a one-sector header, a segment is zero-filled before it gets its
+ * final name. Appends therefore change no file system metadata, and sectors that a power failure left unwritten can be
+ * recognized. The header, with big-endian numbers:
  *
- *   "CONCORDL" · u32 version of the format · u32 crc of the 12 bytes before, the same in every version ·
- *   u32 number of the segment · u48 length of the file · zeros · u32 crc of the sector up to here
+ *   "CONCORDL" · u32 format version · u32 CRC of the preceding 12 bytes (the same layout in every version) ·
+ *   u32 segment number · u48 file length · zeros · u32 CRC of the sector so far
  */
 import { crc32 } from 'node:zlib';
 import type { Scheduler } from '../../protocol/env.js';
@@ -12,54 +13,53 @@ import type { Callback, File, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 import { SECTOR_BYTES, zeros } from './record.js';
 
-/** An open segment. Writes to its file are durable when they end. */
+/** An open log segment. A write to its file is durable when it completes. */
 export interface Segment {
-  /** 1, 2, 3, ... */
+  /** Segments are numbered consecutively from 1. */
   readonly id: number;
-  /** Length of the file, a multiple of SECTOR_BYTES. */
+  /** File size in bytes, a multiple of `SECTOR_BYTES`. */
   readonly size: number;
   readonly path: string;
   readonly file: File;
 }
 
-/** Where the first batch of a segment is. */
 export const SEGMENT_HEADER_BYTES = SECTOR_BYTES;
 
-/** Since format 2, each segment starts with marks: without them no older segment could be removed. */
+/** Since format 2, each segment starts with end markers, without which no older segment could be deleted. */
 const FORMAT_VERSION = 2;
 const SEGMENT_MAGIC = Buffer.from('CONCORDL');
-/** Zeros that are written at once. A larger slice would delay a sync of the log that comes behind it. */
+/** Zeros per write during preallocation. A larger write would delay a log sync that is queued after it. */
 const ZERO_FILL_BYTES = 1 << 20;
-/** Pause between slices, unless somebody waits for the segment, ms. Without it, appends to the log take five times as long meanwhile. */
+/** Pause between zero-fill writes, unless the segment is urgent. Without it, log appends take five times as long. */
 const ZERO_FILL_PAUSE_MS = 5;
 
-/** How zeros are written beside the other work of a node. Both functions are called between slices. */
+/** Controls how zero-filling yields to the node's other work. Both functions are called between writes. */
 export interface ZeroFillPacing {
   readonly scheduler: Scheduler;
-  /** Returns true to give up the work, with the code ECANCELED. */
+  /** Returns true to abort the zero-filling with the code ECANCELED. */
   readonly isCancelled?: () => boolean;
-  /** Returns true when nothing else needs the disk more. Without this function the work is always urgent. */
+  /** Returns true to write without pauses. Default: always urgent. */
   readonly isUrgent?: () => boolean;
 }
 
-/** The path of a segment; with the ending 'tmp' while it is being made. */
+/** The extension is 'tmp' while the segment is being created. */
 export function segmentPath(directory: string, id: number, extension: 'log' | 'tmp' = 'log'): string {
   return `${directory}/${String(id).padStart(10, '0')}.${extension}`;
 }
 
-/** The number in a segment's file name, and whether it was finished; null for a file that is not the log's. */
+/** Returns null if the file name is not that of a log segment. */
 export function parseSegmentName(name: string): { id: number; isComplete: boolean } | null {
   const match = /^(\d{10,})\.(log|tmp)$/.exec(name);
   return match === null ? null : { id: Number(match[1]), isComplete: match[2] === 'log' };
 }
 
-/** Makes segment `id`, replacing a file of that number. After an error no file is left. */
+/** Creates segment `id`, replacing any existing file of that number. Leaves no file behind on error. */
 export function createSegment(
   options: ZeroFillPacing & {
     readonly files: FileSystem;
     readonly directory: string;
     readonly id: number;
-    /** Length of the file, a multiple of SECTOR_BYTES. */
+    /** File size in bytes, a multiple of `SECTOR_BYTES`. */
     readonly size: number;
   },
   done: Callback<Segment | null>,
@@ -81,11 +81,11 @@ export function createSegment(
       });
     });
   };
-  // Remove what an earlier attempt on a full disk may have left: a segment is never made from a used file.
+  // Remove any file that an earlier attempt left on a full disk, because a segment must never reuse a file.
   files.remove(temporary, () => files.open(temporary, { exclusive: true, durable: true, direct: true }, onOpened));
 }
 
-/** Opens segment `id` and checks its header. Fails with StorageError when it is damaged or has an unknown format. */
+/** Opens a segment and checks its header. Fails with StorageError if it is corrupt or of an unknown format. */
 export function openSegment(files: FileSystem, directory: string, id: number, done: Callback<Segment | null>): void {
   const path = segmentPath(directory, id);
   files.open(path, { durable: true }, (openError, file) => {
@@ -106,18 +106,17 @@ export function openSegment(files: FileSystem, directory: string, id: number, do
 }
 
 /**
- * Removes segment `id` durably. It must be the oldest one, and not open. Never remove two at once: after a power cut the older of them could still be there
- * without the newer, which would look like damage.
+ * Durably deletes a segment, which must be the oldest and not open. Deletions must not overlap: after a power failure
+ * the older segment could survive without the newer, which would look like corruption.
  */
 export function removeSegment(files: FileSystem, directory: string, id: number, done: Callback): void {
   files.remove(segmentPath(directory, id), (error) => {
-    // An earlier attempt may have removed the file, and failed to sync the folder.
+    // An earlier attempt may have deleted the file but failed to sync the directory.
     if (error && error.code !== 'ENOENT') done(error);
     else files.syncFolder(directory, done);
   });
 }
 
-/** Writes zeros from `from` to `to` of a segment's file, slice by slice. */
 export function writeZeros(file: File, from: number, to: number, pacing: ZeroFillPacing, done: Callback): void {
   if (from >= to) {
     done(null);
@@ -138,7 +137,7 @@ export function writeZeros(file: File, from: number, to: number, pacing: ZeroFil
   file.write(from, slice, onWritten);
 }
 
-/** Writes the header last, or in one write with the rest: so a file that has a header is complete. */
+/** Writes the header last, or in the same write as the zeros, so that a file with a header is complete. */
 function initializeSegment(
   file: File,
   segment: ZeroFillPacing & { readonly id: number; readonly size: number },
@@ -166,7 +165,7 @@ function encodeHeader(id: number, size: number): Buffer {
   return bytes;
 }
 
-/** The length in the header, or what is wrong with it. */
+/** Returns the file length that the header states, or the error if the header is invalid. */
 function decodeHeader(bytes: Buffer, path: string, id: number): number | StorageError {
   const corrupt = (problem: string) => new StorageError('ROT', path, 0, problem);
   if (bytes.length < SEGMENT_HEADER_BYTES) return corrupt('the file is shorter than its header');

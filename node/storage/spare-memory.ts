@@ -1,12 +1,11 @@
 /**
- * Memory in which rows went to the writing thread, kept for the next checkpoint while they follow each other closely. The first touch of new memory takes
- * several times as long as the copy into it, and commands wait while rows are packed.
+ * Keeps the buffers that carried rows to the writer thread, for reuse if the next checkpoint follows soon. First
+ * touching new memory takes several times as long as copying into it, and commands wait while rows are packed.
  */
 import { MessageChannel } from 'node:worker_threads';
 
-/** A little more than the rows that make a checkpoint due, with the default memory budget. */
+/** Slightly more than the size of the changes that trigger a checkpoint with the default memory budget. */
 const POOL_BYTES_MAX = 32 << 20;
-/** Memory that was not taken within this time is freed, ms. */
 const POOL_IDLE_MS = 3000;
 
 export class RowBufferPool {
@@ -19,7 +18,7 @@ export class RowBufferPool {
     this.#idle_ms = idle_ms;
   }
 
-  /** Takes memory that nobody uses any more, in place of what was kept: the next checkpoint is likely to be as large as the last one. */
+  /** Replaces the pool with these unused buffers, because the next checkpoint is likely to be as large as the last. */
   recycle(buffers: readonly ArrayBuffer[]): void {
     if (buffers.length === 0) return;
     this.#shrink(0);
@@ -32,7 +31,7 @@ export class RowBufferPool {
     this.#timer = setTimeout(() => this.#shrink(0), this.#idle_ms).unref();
   }
 
-  /** A piece of any size, with old bytes in it; undefined when there is none. */
+  /** Returns an uninitialized buffer of any size, or undefined if the pool is empty. */
   take(): Buffer | undefined {
     const buffer = this.#buffers.pop();
     if (buffer === undefined) return undefined;
@@ -40,13 +39,12 @@ export class RowBufferPool {
     return Buffer.from(buffer);
   }
 
-  /** Frees all of it. */
   close(): void {
     clearTimeout(this.#timer);
     this.#shrink(0);
   }
 
-  // Memory that is transferred to a port whose other end is closed is freed at once. The garbage collector would not hurry, least of all in a node at rest.
+  // Transferring memory to a closed port frees it immediately. Garbage collection is slow on an idle node.
   #shrink(bytes_max: number): void {
     const freed: ArrayBuffer[] = [];
     while (this.#bytes > bytes_max) {

@@ -1,25 +1,24 @@
-/** The next segment: made in the background, so that an append need not wait for it. */
+/** Creates the next log segment in the background, so that an append does not have to wait for it. */
 import type { Scheduler } from '../../protocol/env.js';
 import { type FileError, type FileSystem, isOutOfSpace } from '../world/world.js';
 import { roundUpToSectors } from './record.js';
 import { createSegment, type Segment } from './segment.js';
 
-/** Delay before another attempt while the disk is full, ms. */
 const DISK_FULL_RETRY_MS = 1000;
-/** On a copy-on-write file system, a new segment must leave this much space for appends, or its own size if less. */
+/** On a copy-on-write file system, a new segment must leave this much free space, or its own size if less. */
 const HEADROOM_BYTES = 4 << 20;
 
 interface PreallocatorOptions {
   readonly files: FileSystem;
   readonly scheduler: Scheduler;
   readonly directory: string;
-  /** Length of an ordinary segment. */
+  /** Size of a segment, unless a larger write batch is waiting. */
   readonly segment_bytes: number;
-  /** Called when the disk failed for another reason than being full. */
+  /** Called if the disk fails for any reason other than being full. */
   readonly fatal: (error: FileError) => void;
 }
 
-/** The append that waits for the segment. There is at most one. */
+/** An append that is waiting for the next segment. There is at most one. */
 interface SegmentRequest {
   readonly size: number;
   readonly onReady: (segment: Segment) => void;
@@ -27,7 +26,6 @@ interface SegmentRequest {
 
 export class SegmentPreallocator {
   readonly #options: PreallocatorOptions;
-  /** Number of the next segment. */
   #nextId: number;
   #ready: Segment | null;
   #request: SegmentRequest | null = null;
@@ -35,33 +33,32 @@ export class SegmentPreallocator {
   #retryTimer: { cancel(): void } | null = null;
   #isDiskFull = false;
   #onClosed: (() => void) | null = null;
-  /** True once an overwrite has failed for lack of space: this segment then competes with appends for free space. */
+  /** True once an overwrite has failed for lack of space. Preallocation then competes with appends for space. */
   #isCopyOnWrite = false;
 
-  /** `ready`: the segment with the number `id` that recovery found, if any. */
+  /** `ready` is the preallocated segment that recovery found, if any. It must have the number `id`. */
   constructor(options: PreallocatorOptions, id: number, ready: Segment | null) {
     this.#options = options;
     this.#nextId = id;
     this.#ready = ready;
   }
 
-  /** True while there is no room for the next segment. Attempts go on by themselves. */
+  /** True while there is no disk space for the next segment. Preallocation is retried automatically. */
   get isOutOfSpace(): boolean {
     return this.#isDiskFull;
   }
 
-  /** Makes the next segment unless there is one. */
   preallocate(): void {
     if (this.#ready === null && this.#state === 'idle') this.#createIfSpace();
   }
 
-  /** Calls `then` with the next segment as soon as it is there and has at least `size` bytes. */
+  /** Calls `onReady` with the next segment as soon as it exists and has at least `size` bytes. */
   take(size: number, onReady: (segment: Segment) => void): void {
     this.#request = { size, onReady };
     if (this.#state === 'idle') this.#serveRequest();
   }
 
-  /** Tries again at once if it waits for room: there may be some now. */
+  /** Retries immediately if preallocation is waiting for disk space, because some may have been freed. */
   retryNow(): void {
     if (this.#state !== 'waiting') return;
     this.#retryTimer?.cancel();
@@ -69,8 +66,8 @@ export class SegmentPreallocator {
   }
 
   /**
-   * Deletes the preallocated segment, because an append has failed for lack of space. On a copy-on-write file system
-   * the segment reserves nothing for later writes, but its space lets the node run the commands that free more.
+   * Deletes the preallocated segment after an append has failed for lack of space. On a copy-on-write file system the
+   * segment reserves nothing for later writes, but its space lets the node run the commands that free more.
    */
   deletePreallocated(): void {
     this.#isCopyOnWrite = true;
@@ -78,12 +75,12 @@ export class SegmentPreallocator {
     if (ready === null || this.#state !== 'idle') return;
     this.#isDiskFull = true;
     this.#state = 'making';
-    // If the removal fails, the next attempt replaces the file. Recovery works with and without it.
+    // If the deletion fails, the next attempt replaces the file. Recovery works with or without it.
     const onDeleted = () => (this.#state === 'closed' ? this.#onClosed?.() : this.#scheduleRetry());
     this.#closeReadySegment(() => this.#options.files.remove(ready.path, onDeleted));
   }
 
-  /** Stops making a segment, and closes a finished one. An append that waits for a segment gets none. */
+  /** Cancels preallocation and closes a finished segment. A waiting append never gets its segment. */
   close(done: () => void): void {
     const state = this.#state;
     this.#state = 'closed';
@@ -113,7 +110,7 @@ export class SegmentPreallocator {
       this.#create();
       return;
     }
-    // A futile attempt would fill the disk for a moment, and make appends fail.
+    // Check the free space first, because a futile attempt would briefly fill the disk and make appends fail.
     this.#state = 'making';
     const { files, directory, segment_bytes } = this.#options;
     files.room(directory, (error, free_bytes) => {
@@ -124,7 +121,6 @@ export class SegmentPreallocator {
     });
   }
 
-  /** Creates the next segment, large enough for the append that waits. */
   #create(): void {
     if (this.#state === 'closed') {
       this.#onClosed?.();

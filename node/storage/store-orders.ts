@@ -1,33 +1,30 @@
-/** The messages between the main thread and the thread that writes a state store. */
+/** The messages between the main thread and the state store's writer thread. */
 import os from 'node:os';
 import type { StoreFailure } from './lmdb.js';
 
-/** The data that the writing thread is started with. */
 export interface StoreWorkerData {
   readonly directory: string;
   readonly isCopyOnWrite: boolean;
-  /** One 32-bit number, one of STATE. */
+  /** Holds one 32-bit `WRITER_STATE` value. */
   readonly state: SharedArrayBuffer;
 }
 
 /**
- * Whether the writing thread may be ended. If a process exits while that thread is inside a transaction, it would wait for the thread for ever. So on exit the
- * main thread sets `stop` and waits while it stays `stop`: the transaction is undone, and no other begins.
+ * A process that exits while the writer thread is in a transaction would wait for that thread forever. On exit, the
+ * main thread therefore sets `stop` and waits until the writer has rolled back. No new transaction begins.
  */
 export const WRITER_STATE = { idle: 0, writing: 1, stop: 2, stopped: 3 } as const;
 
-/** Packed rows for one space. */
 export interface SpaceRows {
   readonly space: number;
   readonly packed: Uint8Array;
 }
 
-/** The memory of rows: it is transferred to the writing thread, and back. */
+/** Returns the rows' underlying buffers, which are transferred to the writer thread and back. */
 export function buffersOf(rows: readonly SpaceRows[]): ArrayBuffer[] {
   return rows.map(({ packed }) => packed.buffer as ArrayBuffer);
 }
 
-/** Messages to the writing thread. */
 export type WriterRequest =
   | {
       readonly order: 'commit';
@@ -36,11 +33,14 @@ export type WriterRequest =
       readonly head: { readonly group: string; readonly bytes: Uint8Array } | null;
     }
   | { readonly order: 'drop'; readonly id: number; readonly space: number }
-  /** The response to the report 'panic': the main thread has reopened the database. */
+  /** The response to a 'panic' report: the main thread has reopened the database. */
   | { readonly order: 'reopen' }
   | { readonly order: 'close' };
 
-/** Messages from the writing thread: an order is done, or the disk has become full or has room again. `bytes`: the size of the file. `memory`: that of the rows, which comes back. */
+/**
+ * Reports that a request is complete, or that the disk became full or has space again. `bytes` is the size of the
+ * database file, and `memory` returns the buffers of the request's rows.
+ */
 export type WriterReport =
   | {
       readonly report: 'over';
@@ -50,24 +50,21 @@ export type WriterReport =
       readonly memory: readonly ArrayBuffer[];
     }
   | { readonly report: 'full'; readonly full: boolean }
-  /** A write of the root page failed for lack of space, and the thread has closed its handle of the database. */
+  /** A write of the meta page failed for lack of space, and the writer thread has closed its database handle. */
   | { readonly report: 'panic' };
 
 const WRITER_NICENESS = 10;
 
-/**
- * Lowers the priority of the checkpoint thread, because client commands are more urgent than a checkpoint.
- * An even lower priority is kept, since only root can raise a priority.
- */
+/** Client commands are more urgent than checkpoints. Keeps an even lower priority, as only root can raise it. */
 export function lowerThreadPriority({
   getPriority,
   setPriority,
 }: Pick<typeof os, 'getPriority' | 'setPriority'> = os): void {
-  // On other systems the priority would be that of the whole process.
+  // Only Linux has per-thread priorities. Elsewhere this would affect the whole process.
   if (process.platform !== 'linux') return;
   try {
     if (getPriority() < WRITER_NICENESS) setPriority(WRITER_NICENESS);
   } catch {
-    // A container may forbid it. The node works without it too.
+    // A container can forbid changing the priority, which is only an optimization.
   }
 }

@@ -1,8 +1,7 @@
-/** A process that reads a state store to its end on behalf of a node, because it may die of a damaged one. Exit code 0: the store is undamaged. */
+/** A child process that reads a whole state store, because a corrupt one can crash its reader. Exits 0 if intact. */
 import { realFileSystem } from '../world/real-files.js';
 import { createLmdbStores } from './lmdb-store.js';
 
-/** Bytes of rows that are read at once. */
 const READ_BATCH_BYTES = 1 << 20;
 
 const [, , directory = '', onlySpace] = process.argv;

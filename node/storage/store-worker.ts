@@ -1,4 +1,4 @@
-/** The only thread that writes a state store: it takes orders from the main thread (lmdb-store.ts), and runs one transaction after the other. */
+/** The state store's only writer thread. It runs the main thread's requests, one transaction at a time. */
 import { closeSync, fdatasyncSync, openSync, statfsSync } from 'node:fs';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { forEachPackedRow } from '../world/packed-rows.js';
@@ -25,17 +25,15 @@ import { addChecksum, checksummedLength, metadataKey, rowKey, rowRangeAfter } fr
 
 type WriteJob = Exclude<WriterRequest, { readonly order: 'close' | 'reopen' }>;
 
-/** Most rows that one transaction of a drop deletes. */
 const DROP_BATCH_ROWS = 4_096;
 
-/** Delay before another attempt while the disk is full, ms. */
 const DISK_FULL_RETRY_MS = 250;
 
 /** On a copy-on-write file system, a transaction starts only if this much is free in addition to its rows. */
 const HEADROOM_BYTES = 256 << 10;
 const NO_SPACE: StoreFailure = { code: 'ENOSPC', message: 'no space left on device' };
 
-/** Thrown to undo a transaction because the process ends. */
+/** Thrown to roll back a transaction because the process is exiting. */
 class ExitingError extends Error {
   constructor() {
     super('the process is exiting');
@@ -44,19 +42,19 @@ class ExitingError extends Error {
 
 class StoreWorker {
   #db: Lmdb;
-  /** After a panic the handle is 'closed' until the main thread has reopened the database, and then 'reopening'. */
+  /** After a panic, the state is 'closed' until the main thread has reopened the database, and then 'reopening'. */
   #handleState: 'open' | 'closed' | 'reopening' = 'open';
   readonly #isCopyOnWrite: boolean;
   readonly #directory: string;
   readonly #state: Int32Array;
   readonly #port: MessagePort;
-  /** Commits run in order. Drops run in between, because no other order depends on them. */
+  /** Commits run in order. Drops are interleaved with them, because no other request depends on a drop. */
   readonly #commits: WriteJob[] = [];
   readonly #drops: WriteJob[] = [];
   #isWorking = false;
   #isDiskFull = false;
   #isClosing = false;
-  /** The failure of the first write that failed. After it, nothing more is written. */
+  /** The first write failure. Once it is set, nothing more is written. */
   #fatalFailure: StoreFailure | null = null;
   #wake: () => void = () => {};
   #scratch = Buffer.alloc(64 << 10);
@@ -90,7 +88,7 @@ class StoreWorker {
     this.#port.close();
   }
 
-  /** Runs one transaction for the first job of a line. Returns the failure when the disk is full: then the job stays in the line. */
+  /** Runs one transaction for the queue's first job. If the disk is full, returns that failure and keeps the job. */
   async #runNext(queue: WriteJob[]): Promise<StoreFailure | null> {
     const [job] = queue;
     if (job === undefined) return null;
@@ -114,7 +112,7 @@ class StoreWorker {
     return null;
   }
 
-  /** On a copy-on-write file system a futile transaction would use up the space that the log needs. */
+  /** On a copy-on-write file system, a futile transaction would use up the space that the write-ahead log needs. */
   #hasSpaceFor(job: WriteJob): boolean {
     if (!this.#isCopyOnWrite) return true;
     const rows = job.order === 'commit' ? job.rows : [];
@@ -130,8 +128,8 @@ class StoreWorker {
   }
 
   #reopen(): void {
-    // The failed root may have reached the disk. LMDB has reverted it in the page cache, and that must be durable
-    // before the next transaction overwrites the pages that the failed root refers to.
+    // The failed meta page may have reached the disk. LMDB has reverted it in the page cache, and that revert must be
+    // durable before the next transaction overwrites the pages that the failed meta page references.
     const fd = openSync(`${this.#directory}/${DATA_FILE}`, 'r+');
     try {
       fdatasyncSync(fd);
@@ -145,7 +143,7 @@ class StoreWorker {
   #transact(work: () => boolean): boolean {
     return withExitGuard(this.#state, () => {
       let isComplete = false;
-      // The callback must return nothing: given a promise, lmdb would commit later (lmdb.ts).
+      // The callback must return nothing, because lmdb defers the commit if it gets a promise.
       this.#db.transactionSync(() => {
         isComplete = work();
       });
@@ -153,7 +151,6 @@ class StoreWorker {
     });
   }
 
-  /** @throws Stopped when the process is about to end */
   #throwIfExiting(): void {
     if (Atomics.load(this.#state, 0) === WRITER_STATE.stop) throw new ExitingError();
   }
@@ -180,7 +177,7 @@ class StoreWorker {
   #put(storedKey: Buffer, value: Buffer): void {
     const bytes = checksummedLength(value);
     if (bytes > this.#scratch.length) this.#scratch = Buffer.alloc(2 * bytes);
-    // LMDB copies the value at once inside a transaction, so the scratch buffer can be reused.
+    // Inside a transaction LMDB copies the value immediately, so the scratch buffer can be reused.
     this.#db.putSync(storedKey, addChecksum(storedKey, value, this.#scratch.subarray(0, bytes)));
   }
 
@@ -217,15 +214,12 @@ class StoreWorker {
   }
 }
 
-/** LMDB reports a write that only found room for a part of its bytes as an error of the device. */
+/** LMDB reports a partial write to a full disk as EIO, so that code requires a test of the free space. */
 function lacksRoom(failure: StoreFailure, directory: string): boolean {
   return failure.code === 'EIO' ? !hasFreeSpace(directory) : isOutOfSpace(failure);
 }
 
-/**
- * Runs work that holds the lock of the database. An exiting process waits for its end.
- * @throws Stopped when the process is already exiting
- */
+/** Runs work that holds the database lock, and delays a process exit. @throws ExitingError if already exiting */
 function withExitGuard<T>(state: Int32Array, work: () => T): T {
   if (Atomics.compareExchange(state, 0, WRITER_STATE.idle, WRITER_STATE.writing) !== WRITER_STATE.idle)
     throw new ExitingError();

@@ -1,6 +1,6 @@
 /**
- * Starts the thread that writes a state store (store-worker.ts) with the first order, gives it orders, closes it, and waits for it at exit. Many nodes write
- * nothing for long, and a thread takes a fifth of the time of a start.
+ * The main thread's handle on the state store's writer thread. The thread starts with the first request, because many
+ * nodes write nothing for a long time, and starting a thread takes a fifth of a node's startup time.
  */
 import { Worker } from 'node:worker_threads';
 import type { StoredMetadata } from '../world/state-store.js';
@@ -16,12 +16,11 @@ import {
   type WriterRequest,
 } from './store-orders.js';
 
-/** Longest time that an exiting process waits for a transaction to be undone, ms. A running sync cannot be interrupted. */
+/** How long an exiting process waits for a transaction to roll back. A sync in progress cannot be interrupted. */
 const EXIT_WAIT_MS_MAX = 10_000;
 
-/** The database must be open already. */
+/** The database must already be open when this class is constructed. */
 export class StoreWriter {
-  /** The memory of rows that are written. */
   readonly bufferPool = new RowBufferPool();
   #worker: Worker | undefined;
   readonly #state = new SharedArrayBuffer(4);
@@ -33,11 +32,10 @@ export class StoreWriter {
   #fatalError: FileError | null = null;
   #hasExited = false;
   #onClosed: () => void = () => {};
-  /** As in StateStore. */
   isDiskFull = false;
   bytes: number;
 
-  /** `onPanic` is called when the thread starts to wait for `reopen`, which happens only if `isCopyOnWrite`. */
+  /** `onPanic` is called when the thread starts waiting for `reopen`, which happens only if `isCopyOnWrite`. */
   constructor(directory: string, isCopyOnWrite: boolean, onPanic: () => void) {
     this.#directory = directory;
     this.#isCopyOnWrite = isCopyOnWrite;
@@ -45,7 +43,7 @@ export class StoreWriter {
     this.bytes = databaseSize(directory);
   }
 
-  /** Writes rows and a head in one transaction. The buffers of the rows are transferred to the thread. */
+  /** Writes rows and checkpoint metadata in one transaction. The rows' buffers are transferred to the thread. */
   commit(rows: readonly SpaceRows[], head: StoredMetadata | null, done: Callback): void {
     this.#submit({ order: 'commit', id: this.#nextId++, rows, head }, done, buffersOf(rows));
   }
@@ -54,12 +52,12 @@ export class StoreWriter {
     this.#submit({ order: 'drop', id: this.#nextId++, space }, done, []);
   }
 
-  /** Lets the thread continue after a panic. The database must be open again. */
+  /** Lets the thread continue after an LMDB panic. The database must be open again. */
   reopen(): void {
     this.#worker?.postMessage({ order: 'reopen' } satisfies WriterRequest);
   }
 
-  /** Ends the thread once all orders are done, or given up because the disk is full. */
+  /** Stops the thread once all requests have completed, or have failed because the disk is full. */
   close(onClosed: () => void): void {
     this.#onClosed = onClosed;
     if (this.#hasExited || this.#worker === undefined) setImmediate(onClosed);
@@ -80,7 +78,7 @@ export class StoreWriter {
     return worker;
   }
 
-  /** Fails all waiting orders and all later ones. */
+  /** Fails all pending and future requests. */
   fail(failure: StoreFailure): void {
     const fatalError = toFileError(failure, this.#directory);
     this.#fatalError ??= fatalError;
@@ -123,7 +121,7 @@ export class StoreWriter {
     done?.(report.failure && toFileError(report.failure, this.#directory));
   }
 
-  /** Called when the process exits. */
+  /** On process exit, makes the writer thread roll back its transaction, and waits for it. */
   readonly #onProcessExit = (): void => {
     const state = new Int32Array(this.#state);
     const previous = Atomics.exchange(state, 0, WRITER_STATE.stop);

@@ -1,29 +1,30 @@
 /**
- * A file whose writes go past the cache of the system (O_DIRECT), for a log that is written all the time and seldom read. Through the cache each byte of it takes
- * new memory and one more copy, and pushes out what others would read again.
+ * A file whose writes bypass the page cache (O_DIRECT), for a log that is written constantly and rarely read. With the
+ * page cache, every byte costs new memory and an extra copy, and evicts data that would be read again.
  *
- * Linux does not promise that its cache stays right while a file is also written past it (open(2), mm/filemap.c). So the two ways are never under way together:
- * with the first read, or the first write that cannot go directly, the file goes through the cache for good.
+ * Linux does not guarantee that the page cache stays coherent during direct writes (open(2), mm/filemap.c). The two
+ * modes therefore never overlap: after the first read, or the first write that cannot be direct, the file uses the page
+ * cache permanently.
  */
 import type { Callback, File } from './world.js';
 
-/** Most bytes of one direct write. Larger ones take the way through the cache. */
+/** Maximum size of a direct write. Larger writes go through the page cache. */
 const BUFFER_BYTES = 4 << 20;
-/** Direct writes under way at once, of all files: one appends to the log, one fills its next segment. */
+/** One aligned buffer per concurrent direct write: one appends to the log, and one zero-fills its next segment. */
 const BUFFER_COUNT = 2;
 const WASM_PAGE_BYTES = 64 << 10;
 
-/** The pieces that no write uses; undefined before the first one is wanted. */
+/** The aligned buffers that are not in use. Allocated on first use. */
 let bufferPool: Buffer[] | undefined;
 
 export class DirectFile implements File {
   readonly #cached: File;
   readonly #direct: File;
   #isDirect = true;
-  /** Reads that wait for the end of a direct write; null while none is under way. */
+  /** Reads that wait for the current direct write to finish. Null if no direct write is in flight. */
   #blockedReads: (() => void)[] | null = null;
 
-  /** The same file twice: opened as usual, and with O_DIRECT. Both sync what they write. */
+  /** Takes two handles of one file, opened without and with O_DIRECT. Both must sync every write. */
   constructor(cached: File, direct: File) {
     this.#cached = cached;
     this.#direct = direct;
@@ -54,7 +55,7 @@ export class DirectFile implements File {
       this.#blockedReads = null;
       for (const read of blockedReads) read();
       if (error?.code !== 'EINVAL') return done(error);
-      // This disk has larger sectors, or its file system takes no direct writes after all.
+      // The disk has larger sectors, or its file system does not support direct writes after all.
       this.#isDirect = false;
       this.#cached.write(offset, data, done);
     });
@@ -69,8 +70,8 @@ export class DirectFile implements File {
   }
 }
 
-// A direct write needs memory that begins at a sector. Node promises that of no Buffer, but the memory of WebAssembly begins at a page. It takes room only
-// where it is touched.
+// A direct write needs sector-aligned memory. Node.js does not guarantee that for a Buffer, but WebAssembly memory is
+// page-aligned, and only its touched pages use RAM.
 function getBufferPool(): Buffer[] {
   if (bufferPool !== undefined) return bufferPool;
   bufferPool = [];
@@ -78,7 +79,7 @@ function getBufferPool(): Buffer[] {
     const { buffer } = new WebAssembly.Memory({ initial: (BUFFER_COUNT * BUFFER_BYTES) / WASM_PAGE_BYTES });
     for (let i = 0; i < BUFFER_COUNT; i++) bufferPool.push(Buffer.from(buffer, i * BUFFER_BYTES, BUFFER_BYTES));
   } catch {
-    // Node runs without WebAssembly, or may not reserve so many addresses.
+    // WebAssembly is unavailable, or the process cannot reserve that much address space.
   }
   return bufferPool;
 }

@@ -1,10 +1,10 @@
-/** Callbacks for asynchronous calls of a node. It uses no promises, because nothing in a node may depend on when promises run. */
+/** Callback types and helpers. A node uses no promises, because its logic must not depend on when promises run. */
 import { constants } from 'node:os';
 
-/** Receives the result of an asynchronous call: an error, or null and the value. Called exactly once, and never within the call itself. */
+/** Receives an error, or null and the result of an asynchronous call. Called exactly once, and never synchronously. */
 export type Callback<T = void> = (error: FileError | null, value: T) => void;
 
-/** An error of the operating system. `code` is its name: ENOENT, EEXIST, ENOSPC, EIO, ... */
+/** An operating system error. `code` is its name, such as ENOENT, EEXIST, ENOSPC or EIO. */
 export interface FileError extends Error {
   readonly code?: string | undefined;
   /** The negated error number, if the error comes from Node.js. */
@@ -15,19 +15,16 @@ export function fileError(code: string, message: string): FileError {
   return Object.assign(new Error(message), { code });
 }
 
-/** Errors that pass: the disk or the user's quota is full, or the process or the machine has no descriptor left. */
+/** Transient errors: the disk or the user's quota is full, or the process or machine has no free file descriptor. */
 const OUT_OF_SPACE_CODES: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE']);
 
-/** True when the error says that there is no room for another file, or for more bytes in one: such an error passes, and nothing is lost by waiting. */
+/** Returns true if disk space or file descriptors are exhausted. Such an error is transient, so waiting is safe. */
 export function isOutOfSpace(error: Pick<FileError, 'code' | 'errno'> | null): boolean {
   // Node.js has no name for EDQUOT: its code is 'UNKNOWN' or 'Unknown system error -122'.
   return error !== null && (OUT_OF_SPACE_CODES.has(error.code) || error.errno === -constants.errno.EDQUOT);
 }
 
-/**
- * Calls `work` for each item, for at most `most` of them at a time. `work` may call `over` at once. `done` gets the first error; after an error no more work is
- * begun.
- */
+/** Runs at most `limit` `work` calls concurrently, which can finish synchronously. Starts none after an error. */
 export function forEachLimited<T, E>(
   items: readonly T[],
   limit: number,
@@ -59,15 +56,14 @@ export function forEachLimited<T, E>(
   startMore();
 }
 
-/** A step of asynchronous work. */
 export type AsyncStep = (done: Callback) => void;
 
-/** Runs steps one after the other, until one fails. */
+/** Runs the steps sequentially, and stops at the first error. */
 export function runInSeries(steps: readonly AsyncStep[], done: Callback): void {
   forEachLimited(steps, 1, (step, finish) => step(finish), done);
 }
 
-/** Runs steps at the same time. Calls `done` when all have ended, with the first error if there was one. */
+/** Runs the steps concurrently. Calls `done` when all have finished, with the first error if there was one. */
 export function runInParallel(steps: readonly AsyncStep[], done: Callback): void {
   forEachLimited(steps, steps.length, (step, finish) => step(finish), done);
 }

@@ -1,29 +1,28 @@
 /**
- * Packs rows for a state store into one buffer, so that one transfer to another thread carries many. The format of a row: key length, value length (both u32,
- * big-endian; a value length of 0xffffffff deletes the row), key, value.
+ * Packs state store rows into one buffer, so that one transfer to another thread carries many rows. Row format: key
+ * length, value length (both u32, big-endian), key, value. A value length of 0xffffffff deletes the row.
  */
 
-/** Most bytes of a key. LMDB allows 1,978, of which the state store needs some itself. */
+/** LMDB allows keys of 1,978 bytes, of which the state store needs some for itself. */
 export const ROW_KEY_BYTES_MAX = 1_900;
 
 const HEADER_BYTES = 8;
 
-/** Additional room for the last row, which may exceed `bytes_full`: rows with many messages have 64 KB and a little more. */
+/** Extra capacity for the last row, which can exceed `target_bytes`. A message page row is slightly over 64 KB. */
 const SLACK_BYTES = 72 << 10;
-/** Most bytes that are allocated at first. */
 const INITIAL_BYTES_MAX = 1 << 20;
 const DELETED = 0xffffffff;
 const EMPTY = Buffer.alloc(0);
 
-/** Packs rows. It is full once it has `bytes_full` bytes, but still accepts further rows. */
+/** Packs rows into a buffer. It reports that it is full at `target_bytes`, but still accepts more rows. */
 export class RowPacker {
-  /** Stands before the keys of the rows that come next. */
+  /** Prepended to the key of each row that is added from now on. */
   prefix: Buffer = EMPTY;
   readonly #target_bytes: number;
   #packed: Buffer;
   #length = 0;
 
-  /** `memory`: an ArrayBuffer of its own for the first rows, whatever it holds. */
+  /** `memory` is an optional initial buffer, which must have its own ArrayBuffer. Its contents are overwritten. */
   constructor(target_bytes: number, memory: Buffer = EMPTY) {
     this.#packed = memory;
     this.#target_bytes = target_bytes;
@@ -37,23 +36,23 @@ export class RowPacker {
     return this.#length;
   }
 
-  /** @throws RangeError when the key is too long */
+  /** @throws RangeError if the key is too long */
   put(key: Buffer, value: Buffer): void {
     value.copy(this.reserve(key, value.length));
   }
 
-  /** Packs a row whose value is still to be written: into the returned memory, before the next call. @throws RangeError when the key is too long */
+  /** Adds a row and returns its value's memory, to be filled before the next call. @throws RangeError on a long key */
   reserve(key: Buffer, bytes: number): Buffer {
     const offset = this.#writeHeader(key, bytes, bytes);
     return this.#packed.subarray(offset, offset + bytes);
   }
 
-  /** @throws RangeError when the key is too long */
+  /** @throws RangeError if the key is too long */
   delete(key: Buffer): void {
     this.#writeHeader(key, DELETED, 0);
   }
 
-  /** The packed rows, in an ArrayBuffer of their own. The packer begins anew. */
+  /** Returns the packed rows in their own ArrayBuffer, and resets the packer. */
   take(): Buffer {
     const taken = this.#packed.subarray(0, this.#length);
     this.#packed = EMPTY;
@@ -61,7 +60,7 @@ export class RowPacker {
     return taken;
   }
 
-  /** Packs the lengths and the key, and returns the place of the value. */
+  /** Writes a row's lengths and key, and returns the offset of its value. */
   #writeHeader(key: Buffer, value_length: number, value_bytes: number): number {
     const key_length = this.prefix.length + key.length;
     if (key_length > ROW_KEY_BYTES_MAX)
@@ -77,7 +76,6 @@ export class RowPacker {
     return value_offset;
   }
 
-  /** `used`: bytes of the rows that are there. */
   #grow(used_bytes: number): void {
     const initial_bytes = Math.min(this.#target_bytes + SLACK_BYTES, INITIAL_BYTES_MAX);
     const grown = Buffer.allocUnsafeSlow(Math.max(this.#length, 2 * this.#packed.length, initial_bytes));
@@ -86,10 +84,7 @@ export class RowPacker {
   }
 }
 
-/**
- * Calls `visit` with every row of a packed buffer, in order; null stands for a deletion. Keys and values are views of the buffer.
- * @throws RangeError when the buffer does not come from a packer
- */
+/** Visits each row in order, as views of `packed`. A null value is a deletion. @throws RangeError if malformed */
 export function forEachPackedRow(packed: Buffer, visit: (key: Buffer, value: Buffer | null) => void): void {
   let offset = 0;
   while (offset < packed.length) {
@@ -105,14 +100,14 @@ export function forEachPackedRow(packed: Buffer, visit: (key: Buffer, value: Buf
   }
 }
 
-/** Number of bytes at the beginning of `packed` that are complete rows. */
+/** Returns the number of leading bytes of `packed` that form complete rows. */
 export function completeRowsLength(packed: Buffer): number {
   let offset = 0;
   for (let end = rowLengthAt(packed); end <= packed.length; end = offset + rowLengthAt(packed, offset)) offset = end;
   return offset;
 }
 
-/** Length of the row that begins at `at`, even if it is not complete. */
+/** Returns the full length of the row that starts at `offset`, even if the row is incomplete. */
 export function rowLengthAt(packed: Buffer, offset = 0): number {
   if (offset + HEADER_BYTES > packed.length) return HEADER_BYTES;
   const value_length = packed.readUInt32BE(offset + 4);

@@ -1,33 +1,33 @@
-/** What only a real process can tell about itself: memory, processor time, and how late its event loop is. */
+/** Measures the real process: its memory, CPU time and event loop delay. */
 import { readFileSync, statfsSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { Distribution } from '../../protocol/histogram.js';
 
-/** Interval between checks of the event loop, ms. Shorter delays may go unseen, but more frequent checks would wake an idle node. */
+/** Shorter event loop delays than this can go unnoticed, but more frequent sampling would wake an idle node. */
 const SAMPLE_INTERVAL_MS = 250;
 
-/** Measures a process. Simulated nodes have no probe. */
+/** Reports the resource usage of a process. Simulated nodes have no probe. */
 export interface ProcessProbe {
-  /** Start of the process, Unix time in seconds. */
+  /** When the process started, as Unix time in seconds. */
   readonly startTime: number;
-  /** Most files and connections that it may have open at the same time. */
+  /** Maximum number of files and connections that the process can have open. */
   readonly descriptors_max: number;
-  /** Bytes. */
+  /** Returns the memory usage in bytes. */
   memory(): {
     readonly resident: number;
     readonly heapUsed: number;
     readonly heapTotal: number;
     readonly external: number;
   };
-  /** Processor time since the start, seconds. */
+  /** Returns the CPU time used since the process started, in seconds. */
   cpu(): { readonly user: number; readonly system: number };
-  /** Bytes of the file system that holds `folder`; null if the system does not report them. */
+  /** Returns the free and total bytes of the file system that contains `directory`, or null if unavailable. */
   disk(directory: string): { readonly free: number; readonly size: number } | null;
-  /** How late timers run, seconds. */
+  /** The distribution of the event loop delay, in seconds. */
   readonly loopDelay: Distribution;
 }
 
-/** A probe of this process. It watches the event loop from now on. */
+/** Creates a probe for this process, and starts monitoring its event loop. */
 export function createProcessProbe(): ProcessProbe {
   return {
     startTime: Math.round(performance.timeOrigin) / 1000,
@@ -42,7 +42,7 @@ export function createProcessProbe(): ProcessProbe {
     },
     disk(directory) {
       try {
-        // Synchronous, because a local file system answers from counters in memory.
+        // The synchronous call is cheap, because a local file system responds from counters in memory.
         const { bavail, blocks, bsize } = statfsSync(directory);
         return { free: bavail * bsize, size: blocks * bsize };
       } catch {
@@ -53,7 +53,7 @@ export function createProcessProbe(): ProcessProbe {
   };
 }
 
-/** The limit of open files; Infinity when it cannot be found out. */
+/** Returns Infinity if the limit on open files cannot be determined. */
 function readDescriptorLimit(): number {
   try {
     const limit = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1];
@@ -63,7 +63,7 @@ function readDescriptorLimit(): number {
   }
 }
 
-// The monitor measures the time between two checks: what exceeds the interval is delay.
+// The monitor measures the time between two samples, so the delay is whatever exceeds the sampling interval.
 function loopDelay(): Distribution {
   const monitor = monitorEventLoopDelay({ resolution: SAMPLE_INTERVAL_MS });
   monitor.enable();

@@ -1,16 +1,15 @@
-/** The file system of this machine. */
+/** Implements `FileSystem` with the file system of this machine. */
 import fs from 'node:fs';
 import { DirectFile } from './direct-file.js';
 import { fileError } from './done.js';
 import type { Callback, File, FileError, FileSystem, OpenOptions } from './world.js';
 
-/** Only the user of the node may read or write its files. */
+/** Only the node's operating system user can read or write its files. */
 const FILE_MODE = 0o600;
 
-/** On Linux, a write to a file that was opened with this flag is synced like by fdatasync, including the disk's cache. Other systems promise less. */
+/** On Linux, O_DSYNC syncs each write like fdatasync, including the disk's cache. Other systems guarantee less. */
 const SYNC_WRITE_FLAG = process.platform === 'linux' ? fs.constants.O_DSYNC : 0;
 
-/** Delay before another attempt while no descriptor is free, ms. */
 const DESCRIPTOR_RETRY_MS = 100;
 
 /** Every call goes through the thread pool, so none blocks the event loop. */
@@ -33,7 +32,7 @@ export const realFileSystem: FileSystem = {
       if (options.direct && process.platform === 'linux') openDirect(path, file, done);
       else done(null, file);
     };
-    // The caller can do without a new file for a while, so it gets the error.
+    // Do not wait for a free descriptor, because the caller can postpone creating a new file.
     if (options.exclusive) fs.open(path, toOpenFlags(options), FILE_MODE, onOpened);
     else
       retryOnFdLimit(
@@ -65,12 +64,11 @@ export const realFileSystem: FileSystem = {
   },
 };
 
-/** A file that is open already, by its descriptor. */
 export function fileFromDescriptor(fd: number): File {
   return new RealFile(fd, false);
 }
 
-/** Opens a file once more, for direct writes. Not every file system has them, and the file works without. */
+/** Opens a file a second time for direct writes. Falls back to `cached` if the file system does not support them. */
 function openDirect(path: string, cached: File, done: Callback<File>): void {
   const { O_WRONLY, O_DIRECT } = fs.constants;
   fs.open(path, O_WRONLY | O_DIRECT | SYNC_WRITE_FLAG, (error, fd) =>
@@ -78,7 +76,7 @@ function openDirect(path: string, cached: File, done: Callback<File>): void {
   );
 }
 
-/** Tries again as long as the process or the machine has no free descriptor: others are closed sooner or later. */
+/** Retries while the process or machine has no free file descriptor, because one will eventually be closed. */
 function retryOnFdLimit<T>(attempt: (onResult: Callback<T>) => void, done: Callback<T>): void {
   attempt((error, value) => {
     if (error?.code === 'EMFILE' || error?.code === 'ENFILE')
@@ -93,9 +91,8 @@ function toOpenFlags({ create, exclusive, durable }: OpenOptions): number {
 }
 
 class RealFile implements File {
-  /** null once closed, because another file may have the number by then. */
+  /** Null once closed, because the descriptor number can then be reused for another file. */
   #fd: number | null;
-  /** True when every write has to be followed by a sync. */
   readonly #syncsAfterWrite: boolean;
 
   constructor(fd: number, syncsAfterWrite: boolean) {
@@ -139,7 +136,7 @@ class RealFile implements File {
   }
 }
 
-/** Reads until the buffer is full: one call may return fewer bytes than asked for, and only 0 bytes mean the end of the file. */
+/** Reads until the buffer is full, because one call can return fewer bytes. Only 0 bytes indicates the end of file. */
 function readAll(fd: number, buffer: Buffer, filled: number, offset: number, done: Callback<Buffer>): void {
   fs.read(fd, buffer, filled, buffer.length - filled, offset + filled, (error, count) => {
     if (error && error.code !== 'EINTR') return fail(done, error);
@@ -149,7 +146,7 @@ function readAll(fd: number, buffer: Buffer, filled: number, offset: number, don
   });
 }
 
-/** Writes all bytes: one call may write only some of them, near a full disk or when a signal arrives. */
+/** Writes all bytes, because one call can write only some of them if the disk is nearly full or a signal arrives. */
 function writeAll(fd: number, data: Buffer, written: number, offset: number, done: Callback): void {
   fs.write(fd, data, written, data.length - written, offset + written, (error, count) => {
     if (error && error.code !== 'EINTR') return fail(done, error);
@@ -163,7 +160,7 @@ function finish(done: Callback, error: FileError | null | undefined): void {
   done(error ?? null);
 }
 
-/** After an error there is no value, so a callback has to look at the error first. */
+/** Passes no value with the error, so a callback must check the error first. */
 function fail<T>(done: Callback<T>, error: FileError): void {
   done(error, undefined as T);
 }

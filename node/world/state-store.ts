@@ -1,75 +1,67 @@
-/**
- * The state store: the rows of all groups on disk, as of their newest flushed checkpoints, and a head for each group. There are two forms: LMDB (lmdb-store.ts)
- * and a simulated one.
- */
+/** The interface to the store (LMDB or simulated) that holds each Raft group's latest flushed checkpoint. */
 import type { Callback } from './done.js';
 
-/** Bytes of keys and values that are read at once: at first, and at most. */
 const READ_BYTES_MIN = 64;
 const READ_BYTES_MAX = 64 << 10;
 
-/** A row. The rows of a group are in a space, which is a number of 0 to 2^48 - 1; a new generation of the group's state gets a new space. */
+/** A stored row. Each generation of a Raft group's state has its rows in a new key space (0 to 2^48 - 1). */
 export interface StoredRow {
   readonly key: Buffer;
   readonly value: Buffer;
 }
 
-/** Describes a group's rows, and is committed together with them. The state store does not interpret it. */
+/** A Raft group's checkpoint metadata, which is committed together with its rows and is opaque to the state store. */
 export interface StoredMetadata {
   readonly group: string;
   readonly bytes: Buffer;
 }
 
-/** The state stores of this machine. */
 export interface StateStoreProvider {
   /**
-   * Opens the state store in a folder, which is made when it is missing. Everything that can be read from then on survives a power cut. Only one may be open in
-   * each folder. Fails with StorageError FORMAT or ROT when it cannot be used.
+   * Opens the state store in `directory`, creating it if necessary. Everything readable afterwards survives a power
+   * failure. A store can be open only once. Fails with StorageError FORMAT or ROT if the store is unusable.
    */
   open(directory: string, done: Callback<StateStore | null>): void;
-  /** Reads a whole state store, which must not be open, without risk for this process: false when a row is damaged, or when reading ends a process. */
+  /** Reads a whole closed store without risk to this process. Yields false if a row is corrupt or reading crashes. */
   verify(directory: string, done: Callback<boolean>): void;
-  /** Keeps a state store, which must not be open, under another name. `done` gets that name, or null when there was none. The next opening begins a new one. */
+  /** Renames a closed store, so that `open` creates a new one. Yields the new name, or null if none existed. */
   quarantine(directory: string, done: Callback<string | null>): void;
 }
 
 /** An open state store. Reads are synchronous, and return only flushed rows. */
 export interface StateStore {
-  /** The newest flushed head of each group. */
+  /** Returns the latest flushed checkpoint metadata of each Raft group. */
   allMetadata(): ReadonlyMap<string, Buffer>;
-  /** Spaces that had rows when the store was opened, ascending. Those that no head names can be dropped. */
+  /** Returns the key spaces that had rows at opening, ascending. Those that no checkpoint refers to can be dropped. */
   spaces(): readonly number[];
-  /** The value of a row. @throws StorageError ROT when it is damaged */
+  /** Returns a row's value. @throws StorageError ROT if the row is corrupt */
   get(space: number, key: Buffer): Buffer | undefined;
-  /**
-   * Rows of a space behind `after` (null: all) as they are now, whatever is written meanwhile. As long as the reader is open, the disk space of overwritten
-   * rows is not reused.
-   */
+  /** Reads a snapshot of the rows after the key `after` (null: all). Overwritten rows use disk until it is closed. */
   read(space: number, after: Buffer | null): RowReader;
-  /** Begins a transaction. Several may be open; they take effect in the order in which they are committed. */
+  /** Begins a transaction. Several can be open, and they take effect in commit order. */
   begin(): StoreTransaction;
-  /** Drops all rows of a space, bit by bit. After a power cut some may be left, which `spaces` shows. Nothing may be written to the space meanwhile. */
+  /** Deletes a key space incrementally; it must not be written to concurrently. A power failure can leave rows. */
   drop(space: number, done: Callback): void;
-  /** True while a write waits because the disk is full. It goes on by itself once there is room. */
+  /** True while a write is blocked by a full disk. The write resumes automatically once there is space. */
   readonly isDiskFull: boolean;
-  /** Last known size on disk, bytes. Dropped rows make room inside the file, but it never shrinks. */
+  /** Returns the last known size on disk. Deleting rows frees space inside the file, but the file never shrinks. */
   bytes(): number;
-  /** Waits for running work, then closes. A write that waits for a full disk is given up with ENOSPC. Readers that are still open end. */
+  /** Closes the store and its readers after pending work. A write that is blocked by a full disk fails with ENOSPC. */
   close(done: () => void): void;
 }
 
-/** Reads rows, ascending by the bytes of their keys. Close it exactly once, even after the end or an error. */
+/** Reads rows in ascending byte order of their keys. Must be closed exactly once, even after the end or an error. */
 export interface RowReader {
-  /** The next rows, until `bytes_max` bytes of keys and values are reached; none at the end. @throws StorageError ROT */
+  /** Returns the next rows, until their size reaches `bytes_max`, or none at the end. @throws StorageError ROT */
   next(bytes_max: number): StoredRow[];
   close(): void;
 }
 
-/** Rows of a space behind a key, read as they are wanted. The reader is closed when the loop ends. */
+/** Lazily yields the rows of a key space after the key `after`. Closes its reader when iteration ends. */
 export function* rowsAfter(store: Pick<StateStore, 'read'>, space: number, after: Buffer): IterableIterator<StoredRow> {
   const reader = store.read(space, after);
   try {
-    // Most callers want only the next few rows.
+    // Start with small reads, because most callers need only the next few rows.
     for (let bytes_max = READ_BYTES_MIN; ; bytes_max = Math.min(2 * bytes_max, READ_BYTES_MAX)) {
       const rows = reader.next(bytes_max);
       if (rows.length === 0) return;
@@ -80,17 +72,17 @@ export function* rowsAfter(store: Pick<StateStore, 'read'>, space: number, after
   }
 }
 
-/** A transaction: after a crash, all of its rows and the head are there, or nothing of it. */
+/** An atomic transaction: after a crash, either all of its rows and its metadata are stored, or none. */
 export interface StoreTransaction {
-  /** Memory of rows that were written before, to pack the next ones into. Left out where a store keeps none. */
+  /** Returns the buffer of an earlier write for reuse. Absent if the store does not recycle buffers. */
   takeRecycledBuffer?(): Buffer | undefined;
-  /** Adds rows in the format of RowPacker (packed-rows.ts). Their ArrayBuffer is transferred: the caller must not use it again. */
+  /** Adds rows in `RowPacker` format. Their ArrayBuffer is transferred, so the caller must not use it again. */
   add(space: number, packed: Buffer): void;
   /**
-   * Calls `done` when the transaction survives a power cut, and reads return its rows. After an error it is unknown whether it took effect, and the state store
-   * accepts no more writes: the process has to end.
+   * Calls `done` once the transaction is durable and visible to reads. After an error, it is unknown whether the
+   * transaction took effect, the store accepts no more writes, and the process must exit.
    */
   commit(metadata: StoredMetadata | null, done: Callback): void;
-  /** Drops the transaction, unless it was committed. */
+  /** Discards the transaction, unless it has been committed. */
   abort(): void;
 }

@@ -1,7 +1,4 @@
-/**
- * Everything that a node gets from outside: time, sockets and randomness (protocol/env.ts), the date, and files. The real form is in world-real.ts, the
- * simulated one in test/simulation.
- */
+/** The interfaces, real or simulated, through which a node gets time, sockets, randomness, files and state stores. */
 import type { Env } from '../../protocol/env.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { NodeAuthorities } from '../../protocol/tls/authorities.js';
@@ -12,72 +9,67 @@ import type { StateStoreProvider } from './state-store.js';
 
 export { type Callback, type FileError, isOutOfSpace } from './done.js';
 
-/** An open file. Several reads may run at the same time; the caller has to put writes and syncs in order. */
+/** An open file. Reads can run concurrently, but the caller must serialize writes and syncs. */
 export interface File {
-  /** Length in bytes. */
   size(done: Callback<number>): void;
-  /** Reads up to `length` bytes at `offset`; fewer at the end of the file. `room`: a buffer of at least that length, which may be used for them. */
+  /** Reads `length` bytes, or fewer at the end of the file. May read into `target`, which must be large enough. */
   read(offset: number, length: number, done: Callback<Buffer>, target?: Buffer): void;
-  /**
-   * Writes all of `data` at `offset`. The buffer must not be changed until `done` is called. Durable only after `sync`, unless the file was opened as durable.
-   */
+  /** Writes all of `data`, which must not change until `done`. Needs `sync` unless the file was opened as durable. */
   write(offset: number, data: Buffer, done: Callback): void;
-  /** fdatasync. After an error, nothing that was written since the last success can be trusted. */
+  /** Performs fdatasync. After an error, nothing written since the last successful sync can be trusted. */
   sync(done: Callback): void;
   close(done: Callback): void;
 }
 
-/** How a file is opened. */
 export interface OpenOptions {
-  /** Makes the file when it is missing. */
+  /** Creates the file if it does not exist. */
   readonly create?: boolean;
-  /** Makes the file, and fails with EEXIST when it exists. */
+  /** Creates the file, and fails with EEXIST if it exists. */
   readonly exclusive?: boolean;
-  /** Every write also syncs what it wrote, in one call. An error of such a write is an error of a sync. */
+  /** Makes every write also sync its data. A failed write must then be treated as a failed sync. */
   readonly durable?: boolean;
-  /** Of a new, durable file that is written in whole sectors, one write at a time, and seldom read: writes may go past the cache of the system. */
+  /** Lets writes bypass the page cache. Only for a new durable file that is written serially in whole sectors. */
   readonly direct?: boolean;
 }
 
-/** A file system. Paths are absolute. Names become durable only by `syncFolder`. */
+/** A file system with absolute paths. Directory entries become durable only after `syncFolder`. */
 export interface FileSystem {
-  /** Makes a folder and its parents; no error when it exists. */
+  /** Creates a directory and its parents. Succeeds if the directory already exists. */
   makeFolder(path: string, done: Callback): void;
-  /** Names in a folder, sorted. Fails with ENOENT when there is no such folder. */
+  /** Lists the names in a directory, sorted. Fails with ENOENT if the directory does not exist. */
   list(path: string, done: Callback<string[]>): void;
-  /** Opens for reading and writing. */
+  /** Opens a file for reading and writing. */
   open(path: string, options: OpenOptions, done: Callback<File>): void;
   rename(from: string, to: string, done: Callback): void;
   remove(path: string, done: Callback): void;
   syncFolder(path: string, done: Callback): void;
-  /** Free bytes on the disk that has this folder. A quota may leave less. */
+  /** Reports the free bytes on the disk that contains `directory`. A quota can allow less. */
   room(directory: string, done: Callback<number>): void;
 }
 
-/** The certificate that a node shows to others. */
+/** The TLS certificate that a node presents to peers and clients. */
 export interface NodeCertificate {
-  /** The name in the certificate: that of the cluster. */
+  /** The name in the certificate, which is the cluster's name. */
   readonly name: string;
-  /** When the certificate expires, ms since 1970. */
+  /** When the certificate expires, in ms since 1970. */
   readonly expires_at: number;
-  /** The files that another node needs to join the cluster. */
+  /** The PEM files that another node needs to join the cluster. */
   readonly files: PemFiles;
   readonly authorities: NodeAuthorities;
-  /** Why the files on disk are not in use, or null if they are. */
+  /** Why the certificate files on disk were rejected, or null if they are in use. */
   readonly rejectionReason: string | null;
-  /** Writes other files in their place, and uses them from then on. Files that are the same only show whether they could be replaced. */
+  /** Overwrites the certificate files and starts using them. Identical files only test whether replacing would work. */
   replace(files: PemFiles, done: (error: ConcordError | null) => void): void;
 }
 
-/** Everything that a node needs from outside. */
 export interface Environment extends Env {
-  /** The clock of this machine, ms since 1970. It may be wrong, and may be set at any time. */
+  /** Returns this machine's wall-clock time, in ms since 1970. It can be wrong, and can jump at any time. */
   wall(): number;
   readonly files: FileSystem;
-  /** Stores for state that outgrows memory. */
+  /** On-disk stores for state that does not fit in memory. */
   readonly stores: StateStoreProvider;
-  /** The certificate that the node shows, if it has one. It may be replaced while the node runs. */
+  /** The node's TLS certificate, if it has one. It can be rotated while the node runs. */
   readonly certificate?: NodeCertificate;
-  /** The process of the node, if it has one of its own. */
+  /** Measures the node's process. Absent if the node has no process of its own. */
   readonly process?: ProcessProbe;
 }

@@ -3,7 +3,7 @@ import { ConcordError } from '../errors.js';
 
 const { emitWarning } = process;
 
-/** Calls `listener`, which can be async. `name` identifies it in the warning, as in "queue jobs: onFailure". */
+/** Calls `listener`, which can be async. If it throws, emits a warning with `name`, such as "queue jobs: onFailure". */
 export function callListener<T>(name: string, listener: (argument: T) => unknown, argument: T): void {
   try {
     const result = listener(argument);
@@ -14,7 +14,6 @@ export function callListener<T>(name: string, listener: (argument: T) => unknown
   }
 }
 
-/** Emits a process warning of the form "what: error". */
 export function emitErrorWarning(prefix: string, error: unknown): void {
   emitWarning(`${prefix}: ${describeError(error)}`, { type: 'ConcordWarning' });
 }
@@ -23,7 +22,7 @@ export function emitErrorWarning(prefix: string, error: unknown): void {
 function describeError(error: unknown): string {
   try {
     if (!(error instanceof ConcordError)) return String(error);
-    // These messages name the limit that applies, and the hint of the code can name another one.
+    // These error messages state the limit that was exceeded, and the error code's generic hint may name another limit.
     return error.code === 'INVALID' || error.code === 'TOO_BIG' ? error.message : `${error.message}. ${error.hint}`;
   } catch {
     return 'a value that cannot be converted to a string';

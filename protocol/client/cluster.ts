@@ -1,4 +1,4 @@
-/** The client of a cluster: services over one connection. */
+/** Implements `Cluster`: the queue, lock, cache and file services, which share one `ClusterConnection`. */
 import { decode, encode } from '../codec.js';
 import type { Env } from '../env.js';
 import { ConcordError } from '../errors.js';
@@ -33,7 +33,6 @@ export class Client implements Cluster {
   readonly #locks: LockService;
   readonly #queues: QueueService;
 
-  /** `deputy`: renews the session while the event loop is busy. */
   constructor(settings: ClientSettings, env: Env, keepaliveThread: KeepaliveThread | undefined) {
     this.clientId = settings.clientId;
     this.#connection = new ClusterConnection(settings, env, keepaliveThread);
@@ -52,7 +51,7 @@ export class Client implements Cluster {
     return this.#connection.session.info;
   }
 
-  /** For `with-lock`; not part of `Cluster`. See `Session.sureFor_ms`. */
+  /** Time until the session can expire. Used by the `with-lock` command, and not part of the public `Cluster`. */
   get leaseRemaining_ms(): number {
     return this.#connection.session.leaseRemaining_ms;
   }
@@ -104,7 +103,7 @@ export class Client implements Cluster {
     });
   }
 
-  /** Where an operation goes that is about `name`. @throws ConcordError INVALID */
+  /** Returns the Raft group for an operation on the queue or key `name`. @throws ConcordError INVALID */
   #destinationOf(operation: OperationName, name?: string | null): Destination {
     if (!Object.hasOwn(OPERATIONS, operation)) throwInvalid(`unknown operation ${describeValue(operation)}`);
     return routeOperation(
@@ -121,7 +120,7 @@ export class Client implements Cluster {
         throwInvalid(`admin request ${word} does not accept \`fence\`: only requests to a Raft group can be fenced`);
       const buildMessage = (correlation: number, deadline_ms: number) =>
         ({ kind: 'admin', correlation, deadline_ms, word, argument: argumentCopy }) as const;
-      // As the argument is now: it may be sent more than once.
+      // Copy the argument, because the caller may modify it before a retry sends it again.
       const argumentCopy = decode(encode(argument));
       checkAdminMessage(buildMessage(0, 0));
       return this.#connection.query(

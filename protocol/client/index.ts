@@ -53,16 +53,14 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
   return client;
 }
 
-/** @throws ConcordError INVALID */
 function parseCa(ca: unknown): string | undefined {
   if (ca === undefined) return undefined;
-  // A list is not declared, but tls.connect() takes one, and so it has always worked.
+  // The type does not allow an array, but `tls.connect()` accepts one, so applications may rely on it.
   if (Array.isArray(ca)) return ca.map(parseCa).join('\n');
   if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeAsciiText(ca).replace(/^\uFEFF/, '');
   return throwInvalid(`\`ca\` must be PEM text as a string or a Buffer, got ${describeValue(ca)}`);
 }
 
-/** @throws ConcordError INVALID */
 function checkNodes(nodes: readonly string[]): readonly string[] {
   if (!Array.isArray(nodes))
     throwInvalid(`\`nodes\` must be an array of addresses such as ['127.0.0.1:7101'], got ${describeValue(nodes)}`);
@@ -76,7 +74,7 @@ function checkNodes(nodes: readonly string[]): readonly string[] {
 
 function checkSettings({ cluster, clientId, follow, ttl_ms }: ClientSettings): void {
   if (cluster !== '') checkName('`cluster`', cluster);
-  // Nodes refuse such a name too, but only when the client opens a session.
+  // Nodes also reject a client id with control characters, but not until the client opens a session.
   if (/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u.test(checkName('`clientId`', clientId)))
     throwInvalid('`clientId` must not contain control characters');
   if (typeof follow !== 'boolean') throwInvalid(`\`follow\` must be a boolean, got ${describeValue(follow)}`);

@@ -1,11 +1,11 @@
-/** Invitations of new nodes: `10.0.0.11:7101/join-1@concord/...`, members and a secret with which a machine may become one of them, for an hour. */
+/** An invitation lets a new node join. It holds member addresses and a secret: `10.0.0.11:7101/join-1@concord/...`. */
 import { isAddress } from '../address.js';
 import { ConcordError } from '../errors.js';
 import { generateSecret, hashSecret, parseSecret, type Secret } from '../secret.js';
 import { listUsers } from './listings.js';
 import type { Cluster } from './types.js';
 
-/** For so long one is good, cluster time. */
+/** How long an invitation is valid, measured in cluster time. */
 const INVITATION_TTL_MS = 3_600_000;
 
 export interface Invitation {
@@ -17,7 +17,7 @@ export function formatInvitation({ nodes, secret }: Invitation): string {
   return `${nodes.join(',')}/${secret.text}`;
 }
 
-/** @throws ConcordError USAGE when it is none */
+/** @throws ConcordError USAGE if `text` is not an invitation */
 export function parseInvitation(text: string): Invitation {
   const slash = text.indexOf('/');
   const nodes = text.slice(0, Math.max(0, slash)).split(',');
@@ -29,7 +29,7 @@ export function parseInvitation(text: string): Invitation {
   );
 }
 
-/** A new one, under the next free name. */
+/** Creates an invitation, together with a temporary user that has the next unused name `join-N`. */
 export async function createInvitation(
   cluster: Cluster,
   clusterTrust: Pick<Secret, 'tls_name' | 'authorityId'>,
@@ -42,7 +42,6 @@ export async function createInvitation(
   return { nodes: connectedAddresses.slice(0, 1), secret };
 }
 
-/** What to do with it, for whoever reads it. */
 export function formatJoinInstructions(invitation: string): string {
   // The brackets of an IPv6 address are a glob pattern, and zsh rejects a pattern without a match.
   const shellArgument = invitation.includes('[') ? `'${invitation}'` : invitation;

@@ -5,18 +5,18 @@ import type { ResultOf } from '../operations.js';
 import { USER_SERVICE } from '../services/users.js';
 import type { CallOptions, CallResponse, Cluster } from './types.js';
 
-/** This many users with the most and longest rights fit a response. Release 0.2.0 crashes if a response does not fit. */
+/** Release 0.2.0 crashes on an oversized response. This page size fits even if all users have maximal permissions. */
 const LEGACY_USER_PAGE_ROWS = 16;
 
 type ClusterReader = Pick<Cluster, 'read'>;
 
-/** All rows of a list, and the receipt of its last page. */
+/** All rows of a paged list, and the response that carried the last page. */
 export interface Listing<Rows> {
   readonly rows: Rows;
   readonly response: CallResponse;
 }
 
-/** The users whose names sort after `after`. */
+/** Lists the users whose names sort after `after`. */
 export function listUsers(
   cluster: ClusterReader,
   after = '',
@@ -33,7 +33,7 @@ export function listUsers(
   });
 }
 
-/** All present and former members. Begins with `member.list`, which every release supports. */
+/** Lists all current and former members. Tries `member.list` first, because every release supports it. */
 export async function listMembers(
   cluster: ClusterReader,
   options?: CallOptions,
@@ -47,7 +47,7 @@ export async function listMembers(
   }
 }
 
-/** `readPage` returns `[rows, more]`. Each row begins with its name. */
+/** Reads all pages of a list. `readPage` returns `[rows, hasMore]`. Each row starts with its name, the page cursor. */
 async function readPages<Row extends readonly [string, ...unknown[]]>(
   after: string,
   readPage: (after: string) => Promise<CallResponse>,

@@ -1,4 +1,4 @@
-/** The option names of `connect` and of the calls of the cluster handle itself. */
+/** The option names that `connect()` and the methods of `Cluster` accept. */
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from './session/option-names.js';
 import type { ConnectOptions, OperationOptions } from './types.js';
 

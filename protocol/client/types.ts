@@ -1,4 +1,4 @@
-/** The public types of a cluster connection. Those of queues, locks, the cache and files are in their directories. */
+/** The public types of a cluster connection. Queues, locks, the cache and files have their own `types.ts`. */
 import type { Env } from '../env.js';
 import type { ArgumentOf, OperationName } from '../operations.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';

@@ -1,4 +1,4 @@
-/** Adds secrets to users, and lists the certificate authority of each. Falls back on what release 0.2.0 supports. */
+/** Adds secrets to users, and lists the certificate authority (CA) of each secret. Has fallbacks for release 0.2.0. */
 import { isUnknownCommand } from '../errors.js';
 import type { ResultOf } from '../operations.js';
 import { hashSecret, type Secret } from '../secret.js';
@@ -7,7 +7,7 @@ import type { UserAuthorities } from '../tls/authorities.js';
 import { listUsers } from './listings.js';
 import type { CallOptions, CallResponse, Cluster } from './types.js';
 
-/** `replaces`: drop an earlier secret for the same authority, rather than the secret for another authority. */
+/** If `replaces` is true, the user loses an earlier secret for the same CA instead of the secret for another CA. */
 export async function addSecret(
   cluster: Cluster,
   { user, text, authorityId }: Secret,
@@ -24,11 +24,11 @@ export async function addSecret(
 
 export interface SecretListing {
   readonly users: readonly UserAuthorities[];
-  /** False if the cluster is too old to record authorities. */
+  /** False if the cluster's release is too old to record the CA of each secret. */
   readonly recordsCas: boolean;
 }
 
-/** The list of an invitation is empty. */
+/** Lists the CA of each secret of each user. The temporary user of an invitation is listed without secrets. */
 export async function listSecrets(cluster: Cluster, options?: CallOptions): Promise<SecretListing> {
   const users: UserAuthorities[] = [];
   try {

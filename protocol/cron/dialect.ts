@@ -9,7 +9,7 @@ import { UnknownTimeZoneError } from './time-zone.js';
 
 const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 const MONTHS = ['JAN', 'FEB', 'MAR', 'APR', 'MAY', 'JUN', 'JUL', 'AUG', 'SEP', 'OCT', 'NOV', 'DEC'];
-/** Second to weekday. `names` begins at `min`. */
+/** The ranges of the cron fields, from second to weekday. The first of `names` has the value `min`. */
 const FIELD_RANGES: readonly { readonly min: number; readonly max: number; readonly names?: readonly string[] }[] = [
   { min: 0, max: 59 },
   { min: 0, max: 59 },
@@ -18,7 +18,7 @@ const FIELD_RANGES: readonly { readonly min: number; readonly max: number; reado
   { min: 1, max: 12, names: MONTHS },
   { min: 0, max: 6, names: WEEKDAYS },
 ];
-/** A month or weekday with more than three letters, as node-cron accepts it. `FRIL` is the last Friday. */
+/** Matches a month or weekday with more than three letters, as node-cron accepts, but not `FRIL` (last Friday). */
 const FULL_NAME = new RegExp(`\\b(${[...WEEKDAYS, ...MONTHS].join('|')})(?!L\\b)[a-z]+`, 'gi');
 const DAY_FIELD = 3;
 const WEEKDAY_FIELD = 5;
@@ -26,7 +26,7 @@ const SYNTAX_HINT =
   'the fields are `[second] minute hour day month weekday [year]`, and a year requires the seconds field';
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
-/** Abbreviations that Intl accepts, but resolves to a zone that many users do not mean: [that zone, alternatives]. */
+/** Abbreviations that Intl resolves to a zone that many users do not mean: [resolved zone, alternatives]. */
 const AMBIGUOUS_ZONES: ReadonlyMap<string, readonly [string, string]> = new Map([
   ['ACT', ['Australia/Darwin', 'America/Rio_Branco or Australia/Sydney']],
   ['ART', ['Africa/Cairo', 'America/Argentina/Buenos_Aires']],
@@ -41,7 +41,7 @@ const AMBIGUOUS_ZONES: ReadonlyMap<string, readonly [string, string]> = new Map(
   ['SST', ['Pacific/Guadalcanal', 'Pacific/Pago_Pago or Asia/Singapore']],
 ]);
 
-/** Why a new schedule cannot have this expression and time zone at `wall`, ms since 1970; undefined if it can. */
+/** Why a new schedule cannot use this expression and time zone at `wall_ms` (Unix time); undefined if it can. */
 export function findScheduleProblem(expression: string, timezone: string, wall_ms: number): string | undefined {
   const ambiguity = findScheduleAmbiguity(expression, timezone);
   if (ambiguity !== undefined) return ambiguity;
@@ -53,7 +53,7 @@ export function findScheduleProblem(expression: string, timezone: string, wall_m
   }
 }
 
-/** Why a schedule may run at other times than its author meant; undefined if it is unambiguous. */
+/** Why a schedule may run at other times than its author intended; undefined if it is unambiguous. */
 export function findScheduleAmbiguity(expression: string, timezone: string): string | undefined {
   const [resolved, alternatives] = AMBIGUOUS_ZONES.get(timezone.toUpperCase()) ?? [];
   if (resolved !== undefined)
@@ -62,7 +62,7 @@ export function findScheduleAmbiguity(expression: string, timezone: string): str
   return reason && `cron expression \`${expression}\` ${reason}`;
 }
 
-/** Explains an exception of `nextTime`. */
+/** Converts an exception from `nextCronTime` to a message for the user. */
 export function describeCronError(expression: string, error: unknown): string {
   const { message } = error as Error;
   if (error instanceof UnknownTimeZoneError) return message;
@@ -76,7 +76,7 @@ export function usesNewCronSyntax(expression: string): boolean {
 }
 
 function findFieldAmbiguity(fields: readonly string[]): string | undefined {
-  // AWS requires a `?` as the day or the weekday. With seconds first, it would be the hour or the month.
+  // AWS requires a `?` as the day or the weekday. With seconds first, that field would be the hour or the month.
   if (fields.length === 6 && (fields[2] === '?' || fields[4] === '?'))
     return `is in the AWS format, which starts with the minute, but Concord reads the first of six fields as seconds: use \`${translateAws(fields)}\``;
   if (fields.length < 5 || fields.length > 7) return undefined;
@@ -130,7 +130,7 @@ function describeOtherDialect(expression: string): string | undefined {
   return tryParsePattern(split) && `has a range that wraps around: use \`${split}\``;
 }
 
-/** Translates the six fields of AWS, which numbers weekdays like Quartz. */
+/** Translates a six-field AWS expression. AWS numbers weekdays like Quartz, with 1 for Sunday. */
 function translateAws(fields: readonly string[]): string {
   const mainFields = fields
     .slice(0, 5)
@@ -138,7 +138,7 @@ function translateAws(fields: readonly string[]): string {
   return splitWrappedRanges(fields[5] === '*' ? mainFields : ['0', ...mainFields, fields[5] ?? '']).join(' ');
 }
 
-/** True if the field is valid in Quartz, which has no weekday 0, and selects other days there. */
+/** True if the weekday field is valid in Quartz, which has no weekday 0, but selects different days there. */
 function isQuartzWeekdayDifferent(weekday: string): boolean {
   if (/(^|[,-])0|^\+/.test(weekday) || !/(^|[,-])[1-7]/.test(weekday)) return false;
   const [concordDays, quartzDays] = [weekday, nameWeekdays(weekday, 1)].map(
@@ -147,12 +147,12 @@ function isQuartzWeekdayDifferent(weekday: string): boolean {
   return concordDays === undefined || `${concordDays}` !== `${quartzDays}`;
 }
 
-/** Replaces weekday numbers by names, but not a step or the number after `#`. `sunday`: the number of Sunday. */
+/** Replaces weekday numbers with names, except in a step or after `#`. `sunday` is the number of Sunday. */
 function nameWeekdays(field: string, sunday: number): string {
   return field.replace(/(?<![/#\d])[1-7](?!\d)/g, (digit) => WEEKDAYS[(Number(digit) - sunday) % 7] ?? digit);
 }
 
-/** Splits each range such as `22-2` into two. */
+/** Splits each range that wraps around, such as `22-2`, into two ranges. */
 function splitWrappedRanges(fields: readonly string[]): string[] {
   return fields.map((field, i) => {
     const { min, max, names = [] } = FIELD_RANGES[fields.length === 5 ? i + 1 : i] ?? { min: 0, max: 0 };
@@ -169,7 +169,7 @@ function splitWrappedRanges(fields: readonly string[]): string[] {
 }
 
 function splitFields(expression: string): string[] {
-  // The parentheses of a wrapper are no part of a field.
+  // An expression with a wrapper such as `cron(...)` or a `TZ=` prefix has no plain fields.
   return expression.includes('(') || expression.includes('=') ? [] : expression.trim().split(/\s+/);
 }
 

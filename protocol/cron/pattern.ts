@@ -5,20 +5,20 @@ const DAY_MS = 86_400_000;
 /** A cached pattern takes about 4 kB, or 14 kB if it lists years. */
 const CACHED_PATTERNS_MAX = 1024;
 const patternCache = new Map<string, CronPattern>();
-/** The years to search if the expression lists none. All such patterns share them. */
+/** The years to search if an expression lists none. All such patterns share this list. */
 let defaultYears: { readonly startYear: number; readonly years: number[] } | undefined;
 
-/** True for a single date such as 2030-01-01T08:00, which has no fields. */
+/** True for a single date such as 2030-01-01T08:00, which has no cron fields. */
 export function isSingleDate(expression: string): boolean {
   return expression.indexOf(':') > 0 && !expression.includes('=');
 }
 
-/** Croner's `sloppyRanges` adds `0/15` and changes no other expression. @throws Error if the expression is invalid */
+/** Croner's `sloppyRanges` only adds support for steps such as `0/15`. @throws Error if `expression` is invalid */
 export function parsePattern(expression: string, sloppyRanges = true): CronPattern {
   return new CronPattern(expression, undefined, { sloppyRanges });
 }
 
-/** The pattern for a search that starts in the year `present`. It must not be modified. @throws as `parsePattern` */
+/** The cached pattern for a search that starts in `startYear`. Do not modify it. @throws like `parsePattern` */
 export function getSearchPattern(expression: string, startYear: number): CronPattern {
   const key = `${startYear} ${expression}`;
   let pattern = patternCache.get(key);
@@ -35,12 +35,12 @@ export function getSearchPattern(expression: string, startYear: number): CronPat
 
 /**
  * There are only 14 calendars: a year begins on one of seven weekdays, and is a leap year or not. If a pattern does not
- * match in a year, it does not match in a later year with the same calendar, so such years are left out.
+ * match in a year, it does not match in a later year with the same calendar, so such years are omitted.
  */
 function selectDistinctYears(listed: readonly number[], startYear: number): number[] {
   const years = Uint8Array.from(listed);
   const calendars = new Set<number>();
-  // The years around the present one are searched in part only, so they stand for no other year.
+  // The years around the start year are only partly searched, so they cannot represent other years.
   let year = startYear + 2;
   for (; year < years.length && calendars.size < 14; year++) {
     if (years[year] === 0) continue;

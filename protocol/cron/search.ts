@@ -1,6 +1,6 @@
 /**
- * Computes the next time of a cron expression. Nodes may have different data on time zones, so only the leader of a shard computes it, and tells the others by
- * an entry. The CLI uses it for a preview.
+ * Computes the next run time of a cron expression. Nodes can have different time zone data, so only a shard's leader
+ * computes it, and replicates the result in a log entry. The CLI uses it for a preview.
  *
  * Croner parses the expression and matches it against the calendar. Its own search is not used, because it visits each
  * matching second of each skipped hour for up to 8,000 years. This search takes at most a few steps per year, in at
@@ -15,7 +15,7 @@ const DAY_MS = 86_400_000;
 /** The longest interval that repeats when clocks are set back. */
 const REPEAT_MS_MAX = 3 * 3_600_000;
 
-/** The first time of an expression after `wall`, both ms since 1970; null when there is none. @throws Error when the expression or the time zone is invalid */
+/** The first run after `wall_ms`, both in Unix ms; null if none. @throws Error for an invalid expression or zone */
 export function nextCronTime(expression: string, timezone: string, wall_ms: number): number | null {
   const zone = TimeZone.fromName(timezone);
   if (isSingleDate(expression)) {
@@ -51,14 +51,14 @@ function findNextRun(pattern: CronPattern, zone: TimeZone, start: number): numbe
       from = run + SECOND_MS;
     } else if (run === Number.POSITIVE_INFINITY) return null;
     else {
-      // Transitions that are more than a day from both ends cannot matter.
+      // Skip ahead: only UTC offset changes within a day of the search's start or of the run can matter.
       from = Math.max(horizon, run - DAY_MS);
       offset = zone.offsetAt(from - SECOND_MS);
     }
   }
 }
 
-/** The first matching time at or after `from`, or Infinity. Local times are written as if they were UTC. */
+/** The first matching time at or after `from`, or Infinity. Local times are represented as if they were UTC. */
 function findLocalTime(pattern: CronPattern, from: number): number {
   const match = new CronDate(new Date(from - SECOND_MS), 0).increment(pattern, {}, false);
   return match?.getTime() ?? Number.POSITIVE_INFINITY;

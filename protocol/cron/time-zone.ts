@@ -1,10 +1,10 @@
 /** The UTC offsets of an IANA time zone, from this node's time zone data. */
 
-/** Formatters that are cached. Each takes tens of kilobytes, and clients choose the spelling of a zone's name. */
+/** Limits the cache, because each formatter takes tens of kilobytes and clients choose the zone names. */
 const CACHED_ZONES_MAX = 1024;
 const zoneCache = new Map<string, TimeZone>();
 
-/** Intl accepts offsets only from Node.js 22 on, and all nodes must know the same ones. */
+/** Offsets are parsed here because Intl accepts them only from Node.js 22 on, and all nodes must agree. */
 const OFFSET_PATTERN = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/;
 
 export class UnknownTimeZoneError extends RangeError {
@@ -19,11 +19,11 @@ export class UnknownTimeZoneError extends RangeError {
 }
 
 export class TimeZone {
-  /** The offset of UTC or of a zone such as +02:00, ms; undefined for a named zone. */
+  /** The offset of UTC or of a fixed zone such as +02:00; undefined for a named zone. */
   readonly fixed_offset_ms: number | undefined;
   readonly #formatter: Intl.DateTimeFormat | undefined;
 
-  /** '' is UTC. @throws UnknownTimeZone */
+  /** Returns the time zone called `name`, or UTC for ''. @throws UnknownTimeZoneError */
   static fromName(name: string): TimeZone {
     const key = name.toLowerCase();
     let zone = zoneCache.get(key);
@@ -48,7 +48,7 @@ export class TimeZone {
     }
   }
 
-  /** Local time minus UTC at `instant`, ms. */
+  /** Local time minus UTC at `instant`, in ms. */
   offsetAt(instant: number): number {
     const match = /GMT([^\d])(\d+):(\d+)(?::(\d+))?/.exec(this.#formatter?.format(instant) ?? '');
     if (match === null) return this.fixed_offset_ms ?? 0;

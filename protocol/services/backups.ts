@@ -1,4 +1,4 @@
-/** The time of the last complete backup. It is replicated, so that every node can report it after a restart. */
+/** Declares the backup service. It replicates the time of the last complete backup, so every node can report it. */
 import { identifier } from '../bounds.js';
 import { named, tuple, u53 } from '../fields.js';
 import { gauge } from '../metric.js';

@@ -1,6 +1,6 @@
 /**
- * The coherent cache, as far as shards have part in it: who holds which line, and the newest value that came back. A *line* is what a cache has of
- * one key; a cache is a client with a session. `state` is 1 for a copy (S), 2 for the line alone (E), 0 for nothing.
+ * Declares the shards' part of the coherent cache: which cache holds each key, and its newest flushed value. A *cache
+ * line* is one cache's copy of one key, and a cache is a client with a session.
  */
 import { clamped, identifier, opaque, quantity, ranged } from '../bounds.js';
 import { between, either, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
@@ -39,73 +39,72 @@ const limits = {
   sharers_max: limit(1000, 'Caches that share one cache line. Further readers get the value but cannot cache it.'),
 };
 
-/** What joins two letters or emoji into one (👨‍👩‍👧), or keeps them apart (Persian). Elsewhere it would only make keys differ that look the same. */
+/** Joiners within emoji (👨‍👩‍👧) or Persian text. Elsewhere they would only make identical-looking keys differ. */
 const JOINERS = /(?<=[^\p{ASCII}\p{Cf}])[\u200c\u200d](?=[^\p{ASCII}\p{Cf}])/gu;
 
 /**
- * What a key may be called. Queues and locks are not as free: their names with joiners have been refused since the first release, and replicas that
- * play the same log have to agree.
+ * The naming rule for keys. Queue and lock names are stricter: joiners in them have been rejected since the first
+ * release, and replicas that apply the same log must agree.
  */
 export const KEY_NAMING: NamingRule = {
   isValid: (name) => name !== '' && isPrintable(name.replace(JOINERS, '')),
   rule: 'a key must have 1 to 255 characters, and no control or invisible characters',
 };
 
-/** What a line is asked for: a copy; the line alone if nobody else has it, else a copy; the line alone. */
+/** The modes of `line.take`. S: shared. E: exclusive if no other cache holds the line, else shared. X: exclusive. */
 export const TAKE_MODE = { S: 1, E: 2, X: 3 } as const;
 
-/** What a cache has, or keeps, of a line: nothing, a copy, or the line alone. */
+/** The state in which a cache holds or keeps a cache line: not at all (I), shared (S) or exclusive (E). */
 export const HOLD_STATE = { I: 0, S: 1, E: 2 } as const;
 
 /**
- * The state of a cache line, which is a cache's copy of a key. `M` (modified): the only copy, and newer than the shard's
- * value. `E` (exclusive): the only copy. `S` (shared): other caches may have copies. `I` (invalid): not cached.
+ * The state of a cache line, which is a cache's copy of a key. `M` (modified): the only copy, and newer than the
+ * shard's value. `E` (exclusive): the only copy. `S` (shared): other caches may have copies. `I` (invalid): not cached.
  */
 export type LineState = 'M' | 'E' | 'S' | 'I';
 
-/** What can happen to a line in a cache. share, invalidate: another cache wants to read it, or to write it. */
+/** An event on a cache line. `share`: another cache wants to read the key. `invalidate`: it wants to write it. */
 export type LineEvent = 'read' | 'write' | 'share' | 'invalidate' | 'flush' | 'evict';
 
 /**
- * Why a cache line changed its state. `read`, `write`: this cache accessed the key. `share`, `invalidate`: another cache
- * wants to read or write the key. `flush`: the value was written back to its shard. `evict`: the line was evicted.
- * `expire`: the copy had expired and was requested again. `end`: the cache's session ended.
+ * Why a cache line changed its state. `read`, `write`: this cache accessed the key. `share`, `invalidate`: another
+ * cache wants to read or write the key. `flush`: the value was written back to its shard. `evict`: the line was
+ * evicted. `expire`: the copy had expired and was requested again. `end`: the cache's session ended.
  */
 export type LineChangeCause = LineEvent | 'expire' | 'end';
 
-/** How a line stands in its shard. An orphan was owned by a cache whose session has ended: its backup is asked for the newest record. */
+/** A cache line's ownership in its shard. An orphan's owner has ended, so its backup replica must recover it. */
 export const LINE_OWNERSHIP = { free: 0, shared: 1, owned: 2, orphan: 3 } as const;
 
-/** How the sessions of caches are called: one of a node, one of a program. What they hold in memory outlives no end that they do not expect. */
+/** Client name prefixes of node caches and near caches. If another client closes such a session, it ends by TTL. */
 export const CACHE_CLIENT_PREFIX = { node: 'cache:', near: 'near:' } as const;
 
 /**
- * TTL of the session of a cache, ms. When a cache has died, others wait for its lines until this time is over. If its
- * node led `c`, the next leader begins to count after its election, and both take less than 5 s.
+ * The session TTL of a cache. If a cache crashes, others wait this long for its cache lines. If its node led `c`, the
+ * TTL restarts after the election, and both together take less than 5 s.
  */
 export const CACHE_SESSION_TTL_MS = 2500;
 
-/** True for the name of a client that is a cache. */
 export function isCacheClient(name: string): boolean {
   return Object.values(CACHE_CLIENT_PREFIX).some((prefix) => name.startsWith(prefix));
 }
 
-/** The node whose cache has that name; undefined when it is none of a node. */
+/** The ID of the node whose cache has this client name, or undefined if the client is not a node's cache. */
 export function nodeOfCache(name: string): string | undefined {
   return name.startsWith(CACHE_CLIENT_PREFIX.node) ? name.slice(CACHE_CLIENT_PREFIX.node.length) : undefined;
 }
 
-/** Bits of `flags` in `cache_read`. Nodes of release 0.2.0 ignore them. */
+/** The bits of `flags` in `cache_read`. Nodes of release 0.2.0 ignore them. */
 export const READ_FLAGS = {
-  /** If the key has a value, the reply has empty bytes in its place. */
+  /** If the key has a value, the reply has empty bytes instead of the value. */
   noValue: 1,
-  /** If the node does not hold the line, it replies with nil and does not request the line. */
+  /** If the node does not hold the cache line, it replies with nil and does not request the line. */
   heldOnly: 2,
 } as const;
 
 /**
- * As the only item of a record's list: the value has the expiry with which the line was granted, so the shard keeps its
- * stored date. Shards of release 0.2.0 ignore the item, and use the record's remaining time.
+ * As the only item in a record's list: the value keeps the expiry with which the cache line was granted, so the shard
+ * keeps its stored expiry time. Shards of release 0.2.0 ignore the item, and use the record's remaining TTL.
  */
 export const SAME_EXPIRY = [0, 0, 0] as const;
 
@@ -118,7 +117,10 @@ const version = identifier('version', u53);
 const expire_ms = quantity('expire_ms', u53);
 const pageSize = clamped('limit', u32, lines_per_command_max.value);
 
-/** [value or null, version, time left in ms or 0 for ever, list]. The list was to name the last writes of clients: it is kept as it comes, and caches send it empty or with SAME_EXPIRY. */
+/**
+ * [value or null, version, remaining TTL in ms or 0 for none, list]. The list was meant for the last writes of clients.
+ * Shards store it unchanged, and caches send it empty or with `SAME_EXPIRY`.
+ */
 const RECORD = tuple(
   value,
   ranged('version', u53, 0, limits.key_version_max.value),
@@ -127,7 +129,7 @@ const RECORD = tuple(
 );
 const record = named('record', RECORD);
 
-/** When a write is done: always, if the version is so (0: no such key), or if the value is. */
+/** The condition of a write: none, an expected version (0: the key does not exist), or an expected value. */
 const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
 
 const LIST_LINES = read(87, {
@@ -208,7 +210,7 @@ export const CACHE_SERVICE = {
     ),
   },
   operations: {
-    // An exclusive line blocks all other readers, so every mode that can grant one needs write permission.
+    // An exclusive cache line blocks all other readers, so every mode that can grant one needs write permission.
     'line.take': command(80, {
       lasting: ['wait', 'hold'],
       since: 2,
@@ -223,7 +225,7 @@ export const CACHE_SERVICE = {
     }),
     'line.give': command(81, {
       since: 2,
-      // Returning a line affects and reveals only a hold of the caller's session.
+      // Relinquishing a cache line affects and reveals only a hold of the caller's own session.
       needs: (lines) =>
         lines.flatMap(([key, , keptState, , record]) =>
           record === null && keptState !== HOLD_STATE.E ? NO_PERMISSION : writeAccess('key', key),
@@ -348,10 +350,9 @@ export const CACHE_SERVICE = {
   },
 } as const;
 
-/** MessagePack's nil. */
 const NIL_TAG = 0xc0;
 
-/** True when the argument of a `line.write` has a value, and deletes nothing. */
+/** True if the encoded argument of a `line.write` sets a value, and false if it deletes the key. */
 function writesValue(argument: Buffer): boolean {
   return argument[1] !== NIL_TAG;
 }

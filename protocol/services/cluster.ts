@@ -1,6 +1,6 @@
 /**
- * The map of the cluster: who its members are, and where its shards shall live. Who votes in a group stands in the configuration of that group, which
- * follows the map (node/docs/design/raft.md).
+ * Declares the cluster map: the members, and the intended nodes of each shard. The voters of a Raft group are in that
+ * group's configuration, which follows the map (node/docs/design/raft.md).
  */
 import { clamped, ranged } from '../bounds.js';
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../fields.js';
@@ -10,11 +10,10 @@ import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../replication.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../rights.js';
 import { command, read } from './service.js';
 
-/** `leaving`: it still takes part, while what it has moves away; it gets nothing new. `removed`: all that is left is its name. */
+/** `leaving`: still a member while its replicas move away, but gets no new ones. `removed`: only its ID remains. */
 export const MEMBER_STATES = ['member', 'leaving', 'removed'] as const;
 export type MembershipState = (typeof MEMBER_STATES)[number];
 
-/** The names that nodes may have, and the same rule in words. */
 export const NODE_ID_PATTERN = /^[A-Za-z][A-Za-z0-9_.-]{0,31}$/;
 export const NODE_ID_RULE = 'a letter followed by up to 31 letters, digits, dots, underscores or hyphens';
 
@@ -24,7 +23,6 @@ const incarnation = text(LIMITS.incarnation_length_max);
 const index = named('index', u53);
 const state = named('state', oneOf(...MEMBER_STATES));
 
-// What results hold, by name.
 const node = named('id', id);
 const nodeList = (label: string) => named(label, list(id, LIMITS.members_max));
 const member = [node, named('address', address), named('incarnation', incarnation)] as const;
@@ -32,7 +30,7 @@ const MEMBER_ROWS = list(tuple(...member, state, index), LIMITS.member_names_max
 
 export const CLUSTER_SERVICE = {
   home: 'c',
-  /** Members and their names are bounded by the protocol itself: LIMITS. */
+  /** The limits on members and node IDs are in `LIMITS`. */
   limits: {},
   metrics: {
     members: limited('nodes', ['group'], 'Members of the cluster, including those that are leaving.'),

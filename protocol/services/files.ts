@@ -1,10 +1,10 @@
 /**
- * Replicated files: their names and versions, in `c`. The bytes stand beside the log, in chunks that are named by their SHA-256 and never change
- * (the messages `chunks_have`, `chunk_write`, `chunk_read`, `chunks_spread`).
+ * Declares the file service. The coordination group `c` stores paths and versions. The contents are stored outside the
+ * Raft log, in immutable chunks that are identified by their SHA-256.
  *
- * The *root* of a file says where its bytes are: of one that fits a chunk it is the hash of that chunk; of a longer one that of its *index*, the
- * hashes of its chunks one behind the other, which is kept as a chunk too. An empty file has no chunk, and the SHA-256 of nothing as its root.
- * A *version* is the number of the change that made it, of all changes to files: none comes twice.
+ * A file's *root* identifies its contents. For a single-chunk file, it is the hash of that chunk. For a longer file, it
+ * is the hash of the *index*: the concatenated chunk hashes, also stored as a chunk. An empty file has no chunks, and
+ * its root is the SHA-256 of no bytes. A *version* comes from one counter for all files, so it is never reused.
  */
 import { clamped, identifier, ranged } from '../bounds.js';
 import {
@@ -51,10 +51,8 @@ const limits = {
   staged_ms_max: limit(1_800_000, 'Cluster time from staging the chunks of a file to committing it with `file.put`.'),
 };
 
-/** Bytes of a SHA-256. */
 export const HASH_BYTES = 32;
 
-/** A SHA-256. */
 export const HASH_FIELD: Field<Buffer> = {
   typeName: `${HASH_BYTES} bytes`,
   shape: { kind: 'bytes', min: HASH_BYTES, max: HASH_BYTES },
@@ -65,10 +63,10 @@ export const HASH_FIELD: Field<Buffer> = {
   },
 };
 
-/** What the names of clients begin with by which chunks travel: those of nodes, and those that programs have beside their sessions. */
+/** The client name prefix of connections that transfer file chunks, both from nodes and from applications. */
 export const FILE_CLIENT_PREFIX = 'files:';
 
-/** How many nodes have to have all bytes of a file before it is put: a majority of the members, and two where there are two; or all of them. */
+/** The nodes that must store a file before it is committed: a majority (at least two, if there are two), or all. */
 export const FILE_DURABILITY_LEVELS = ['quorum', 'all'] as const;
 
 const path = named('path', withMaxLength(text(Number.POSITIVE_INFINITY), limits.path_bytes_max.value, 'BAD_PATH'));
@@ -76,7 +74,7 @@ const hash = named('hash', HASH_FIELD);
 const version = named('version', identifier('version', u53));
 const size = ranged('size', u53, 0, limits.file_bytes_max.value, 'TOO_BIG');
 const age_ms = u53;
-/** Where the SHA-256 of a file can go on: its eight words after the last whole chunk. */
+/** The state for continuing a file's SHA-256: the eight state words after the last full chunk. */
 const hashState = orNull(HASH_FIELD);
 const node = named('node', text(LIMITS.id_length_max));
 const nodes = list(node, LIMITS.members_max);
@@ -84,7 +82,6 @@ const condition = named('condition', orNull(tuple(oneOf('version'), version)));
 
 const METADATA_PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
 const METADATA_PAIRS = list(METADATA_PAIR, LIMITS.items_max);
-/** Names with a text each. */
 const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
   typeName: '[[name, text]...]',
   shape: { kind: 'list', item: METADATA_PAIR, max: limits.metadata_max.value },
@@ -101,7 +98,7 @@ const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
   },
 };
 
-/** What somebody says of a version beside its bytes: the content type, '' for none, and metadata. */
+/** The user-defined attributes of a file version: [content type or '', metadata]. */
 export const FILE_DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
 const description = named('description', FILE_DESCRIPTION);
 
@@ -117,7 +114,6 @@ const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARG
 
 type VersionCondition = readonly ['version', number] | null;
 
-/** The version that a conditional command expects, or undefined if the command has no condition. */
 export function expectedVersion(condition: VersionCondition): number | undefined {
   const [, version] = condition ?? [];
   return version;

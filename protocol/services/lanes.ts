@@ -1,4 +1,4 @@
-/** Lanes: the numbered commands of a session in one group, each of which runs once, and the answers that it has not confirmed. */
+/** Declares lanes: the sequence numbers and cached responses that deduplicate a session's commands in a Raft group. */
 import { identifier } from '../bounds.js';
 import { any, list, named, tuple, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
@@ -6,7 +6,7 @@ import { limited } from '../metric.js';
 import { NO_PERMISSION } from '../rights.js';
 import { command, limit } from './service.js';
 
-/** `lane.confirm` names the first of so many numbers in the log. */
+/** The maximum number of sequence numbers that the log view shows for a `lane.confirm`. */
 const SHOWN_NUMBERS_MAX = 16;
 
 export const LANE_SERVICE = {

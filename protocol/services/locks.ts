@@ -1,6 +1,6 @@
 /**
- * Locks: held by owners, of which a session may have many, in a mode that says who else may hold them. All of a request is granted, or nothing. The
- * token of a lock rises whenever it enters or leaves exclusive mode: what carries it is refused once a later holder was seen.
+ * Declares the lock service. A session can have many lock owners, and each request is granted atomically. A lock's
+ * fencing token increases whenever it enters or leaves exclusive mode, so that a former holder's requests are rejected.
  */
 import { clamped, identifier, quantity, ranged } from '../bounds.js';
 import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../fields.js';
@@ -11,33 +11,32 @@ import { scopedListing } from './scoped.js';
 import { command, limit, read } from './service.js';
 import { formatMsFlag, formatOwner } from './text.js';
 
-/** Modes of a lock as they travel. Two owners hold one at once only in S and S, or in S and U. */
+/** The wire values of lock modes. Two owners can hold a lock concurrently only as S and S, or as S and U. */
 export const LOCK_MODES = { s: 1, u: 2, x: 3 } as const;
 
 /**
- * The mode of a lock. `s` (shared): any number of holders. `u` (update): one holder, compatible with shared holders, and
- * can be upgraded to `x`. `x` (exclusive): one holder and no others.
+ * The mode of a lock. `s` (shared): any number of holders. `u` (update): one holder, compatible with shared holders,
+ * and can be upgraded to `x`. `x` (exclusive): one holder and no others.
  */
 export type LockMode = keyof typeof LOCK_MODES;
 
-/** A mode as it travels. */
 export type LockModeNumber = (typeof LOCK_MODES)[LockMode];
 
 const MODE_NAMES = Object.keys(LOCK_MODES) as LockMode[];
 
-/** The mode as people write it; undefined for what is no mode, such as 0. */
+/** Returns the letter of a lock mode, or undefined if the number is not a mode, such as 0. */
 export function lockModeName(number: LockModeNumber): LockMode;
 export function lockModeName(number: unknown): LockMode | undefined;
 export function lockModeName(number: unknown): LockMode | undefined {
   return MODE_NAMES.find((name) => LOCK_MODES[name] === number);
 }
 
-/** What `lock.news` tells: a hold ended because its time was up, or because the lock was revoked; or it is asked for. */
+/** The kinds of `lock.news` events: the hold time expired, the lock was revoked, or its release was requested. */
 export const LOCK_EVENT_KINDS = { held_too_long: 1, revoked: 2, asked: 3 } as const;
 
 /**
- * The kind of `lock.news` for a lock or permits that were taken because the user has lost the permission. For a lock,
- * `revoked` follows, because release 0.2.0 of the client ignores this kind.
+ * The kind of `lock.news` event for a lock or permits that were revoked because the user lost the permission. For a
+ * lock, a `revoked` event follows, because release 0.2.0 of the client ignores this kind.
  */
 export const PERMISSION_LOST_EVENT = 4;
 
@@ -63,7 +62,6 @@ const name = text(LIMITS.name_length_max);
 const note = text(limits.note_length_max.value);
 const rows_max = limits.lock_rows_max.value;
 
-// Fields of arguments.
 const ownerArg = identifier('owner', u53);
 const modeArg = ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x);
 const wait_ms = quantity('wait_ms', u32);
@@ -73,7 +71,6 @@ const sessionArg = identifier('session', u53);
 const pageSize = clamped('limit', u32, rows_max);
 const skip = quantity('skip', u32);
 
-// What results hold, by name.
 const lock = named('lock', name);
 const session = named('session', u53);
 const client = named('client', name);
@@ -211,7 +208,7 @@ export const LOCK_SERVICE = {
     }),
     'lock.release': command(33, {
       since: 1,
-      // Affects and reveals only a hold of the caller's session.
+      // A release affects and reveals only a hold of the caller's own session.
       needs: NO_PERMISSION,
       argument: tuple(ownerArg, name, tokenArg, quantity('times', u32)),
       takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
@@ -224,7 +221,7 @@ export const LOCK_SERVICE = {
     'lock.convert': command(34, {
       lasting: ['wait', 'hold'],
       since: 1,
-      // Converting to shared mode can only weaken a hold of the caller's session.
+      // Converting to shared mode can only weaken a hold of the caller's own session.
       needs: ([, lockName, newMode]) => (newMode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lockName)]),
       argument: tuple(ownerArg, name, modeArg, wait_ms, birth),
       takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',

@@ -9,21 +9,21 @@ import { formatExactMs } from './text.js';
 export type QueueSettingValue = number | boolean;
 
 export type QueueSettingDeclaration = {
-  /** The version of log entries that introduced the setting. A shard rejects the setting until it has switched. */
+  /** The log entry version that introduced the setting. A shard rejects the setting until it uses that version. */
   readonly since: number;
   readonly help: string;
-  /** A value for the CLI's help. `queue <name> set` accepts only settings that have an example. */
+  /** An example value for the CLI's help. `queue <name> set` accepts only settings that have an example. */
   readonly example?: string;
   /** The value that disables the setting. The library represents it as 0, and the CLI prints it as null. */
   readonly off?: { readonly value: number; readonly meaning: string };
 } & (
   | { readonly type: 'flag'; readonly default: boolean }
-  /** A duration is in milliseconds. The state machine checks the bounds, so changing them needs a rules switch. */
+  /** Durations are in ms. The state machine checks the bounds, so changing them needs a new log entry version. */
   | { readonly type: 'count' | 'duration'; readonly default: number; readonly min: number; readonly max: number }
 );
 
 const U32_MAX = 2 ** 32 - 1;
-/** No queue holds more messages than this, so a concurrency from here on is no limit. */
+/** No queue holds more messages than this, so this concurrency or a higher one means unlimited. */
 const UNLIMITED_CONCURRENCY = 1_000_000;
 
 export const QUEUE_SETTINGS = {
@@ -99,7 +99,6 @@ export const SETTING_ENTRIES = Object.entries(QUEUE_SETTINGS) as readonly (reado
   QueueSettingDeclaration,
 ])[];
 
-/** Builds an object with one value for each declared setting. */
 export function mapSettings<T>(
   map: (setting: QueueSettingDeclaration, name: QueueSettingName) => T,
 ): Record<QueueSettingName, T> {
@@ -119,15 +118,14 @@ export function cliNameOf(name: string): string {
   return name.replace(/_ms$/, '').replaceAll('_', '-');
 }
 
-/** A setting's value as it is typed in the CLI. */
 export function formatSetting({ type }: QueueSettingDeclaration, value: QueueSettingValue): string {
   return type === 'duration' ? formatExactMs(Number(value)) : String(value);
 }
 
-/** The length limit of lists of settings. It is fixed, so that all releases accept the same lists. */
+/** The maximum length of a list of settings. It is fixed, so that all releases accept the same lists. */
 const SETTINGS_MAX = 64;
 
-/** `[[name, value]...]` in a response or a row, where a later release can add names. */
+/** `[[name, value]...]` in a response or a stored row, where a later release can add names. */
 export const NAMED_SETTINGS = list(tuple(text(64), either(u53, flag)), SETTINGS_MAX);
 
 /** `[[name, value]...]` in a request: only declared settings, each with its type and bounds. */
@@ -144,17 +142,17 @@ function anyOf<T>(items: readonly Field<T>[]): Field<T> {
   return { ...named('[name, value]', items.reduce(either)), shape: { kind: 'either', items } };
 }
 
-/** The settings that `queue.set`, `queue.list`, `queue.find` and stored rows identify by position. It never grows. */
+/** The settings that `queue.set`, `queue.list`, `queue.find` and stored rows identify by position. Never add one. */
 export const POSITIONAL_NAMES = ['concurrency', 'max_deliver', 'visibility_ms', 'dedup_window_ms', 'paused'] as const;
 export const POSITIONAL_SETTINGS = tuple(u32, u32, u32, u32, flag);
 type PositionalSettings = readonly [number | null, number | null, number | null, number | null, boolean | null];
 
-/** Null stands for a setting that is absent. */
+/** Lists settings in the order of `POSITIONAL_NAMES`, with null for an absent setting. */
 export function toPositional(settings: QueueSettingsChange): PositionalSettings {
   return POSITIONAL_NAMES.map((name) => settings[name] ?? null) as unknown as PositionalSettings;
 }
 
-/** Omits the settings that are null. */
+/** Converts positional settings to an object, omitting those that are null. */
 export function fromPositional(values: PositionalSettings): QueueSettingsChange {
   return Object.fromEntries(POSITIONAL_NAMES.flatMap((name, i) => (values[i] === null ? [] : [[name, values[i]]])));
 }

@@ -1,8 +1,6 @@
 /**
- * Work queues: messages that are given to one worker at a time, and are gone once that has acknowledged them.
- *
- * A message is *ready*; *delayed*, until its time has come; *taken* by a worker; or *dead*: it has failed too often, or was rejected. Each time it is
- * given to somebody is a *delivery*; (id, number of the delivery) is the receipt with which a worker says what has become of it.
+ * Declares work queues. A message is delivered to one worker at a time, and is removed when that worker acknowledges
+ * it. The worker identifies the delivery by its *receipt*: (message ID, delivery number). See also `MessageState`.
  */
 
 import { clamped, encoded, identifier, opaque, quantity, ranged } from '../bounds.js';
@@ -28,16 +26,15 @@ import { scopedListing } from './scoped.js';
 import { command, limit, type NamingRule, read } from './service.js';
 import { formatEncoded, formatExactMs, formatMsFlag } from './text.js';
 
-/** The queue that `enqueue` and `dequeue` mean. */
 export const DEFAULT_QUEUE = 'default';
 
-/** What a queue may be called; '' is the default one. */
+/** The naming rule for queues. '' means the default queue. */
 export const QUEUE_NAMING: NamingRule = {
   isValid: isPrintable,
   rule: 'a queue name must not contain control characters',
 };
 
-/** The default queue has no name in envelopes. */
+/** Envelopes use '' for the default queue. */
 const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
 const READ_QUEUE = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
 const WRITE_QUEUE = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
@@ -98,7 +95,7 @@ const limits = {
   stacks_max: limit(2000, 'Stack traces that a shard stores. Further dead letters have no stack trace.'),
 };
 
-/** Of a message: 9 comes first. */
+/** Message priorities. Higher priorities are delivered first. */
 export const PRIORITY = { lowest: 0, normal: 4, highest: 9 } as const;
 
 /** The message states of release 0.2.0. In its operations, `delayed` includes blocked messages. */
@@ -108,21 +105,21 @@ export type BasicState = (typeof BASIC_STATES)[number];
 export const MESSAGE_STATES = [...BASIC_STATES, 'blocked'] as const;
 
 /**
- * The state of a message. `ready`: can be delivered. `delayed`: waits for its delay or retry backoff to end. `taken`: in
- * flight at a worker. `dead`: in the dead-letter queue. `blocked`: waits for an earlier message of its message group.
+ * A message's state. `ready`: can be delivered. `delayed`: waits for its delay or retry backoff to end. `taken`: in
+ * flight. `dead`: in the dead-letter queue. `blocked`: waits for an earlier message of its message group.
  */
 export type MessageState = (typeof MESSAGE_STATES)[number];
 
-/** The job events of release 0.2.0. Its operations return no others. */
+/** The job events of release 0.2.0. The operations of that release return no other events. */
 export const BASIC_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
 
-/** The kinds of job events. Rows store the index, so new kinds must be appended. */
+/** The kinds of job events. Stored rows contain the index, so new kinds must be appended. */
 export const JOB_EVENTS = [...BASIC_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released'] as const;
 export type JobEvent = (typeof JOB_EVENTS)[number];
 
 /**
- * What an acknowledgement came to: done; done, and late: the message was back in its queue and nobody had it yet, or it was gone already; stale: it was
- * given again, and stays; unknown: there never was such a delivery.
+ * The status of an acknowledgement. `late`: the message was requeued but not yet redelivered, or is already gone.
+ * `stale`: the message was redelivered, and stays in the queue. `unknown`: no such delivery ever existed.
  */
 export const ACK_STATUS = { done: 0, late: 1, stale: 2, unknown: 3 } as const;
 
@@ -132,7 +129,7 @@ const body = opaque('body', LIMITS.body_bytes_max);
 const reason = text(reason_length_max.value);
 const stack = text(stack_length_max.value);
 const jobValue = orNull(opaque('result', limits.job_value_bytes_max.value));
-// Status decodes a progress value that is short enough to be a number, to show it as a percentage.
+// A node decodes a progress value that is short enough to be a number, to report it as a percentage in its status.
 const progress = orNull(encoded('progress', limits.job_value_bytes_max.value, 9));
 const event = named('event', oneOf(...BASIC_EVENTS));
 const anyEvent: Field<JobEvent> = named('event', oneOf(...JOB_EVENTS));
@@ -143,19 +140,18 @@ const maxCount = clamped('most', u32, batchLimit.value);
 const wait_ms = quantity('wait_ms', u32);
 const delay_ms = quantity('delay_ms', u53);
 const every_ms = quantity('every_ms', u53);
-/** A row of `queue.schedules`. */
 const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
-/** 0 selects the queue's setting. */
+/** A visibility timeout of 0 selects the queue's setting. */
 const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
 const state: Field<BasicState> = named('state', oneOf(...BASIC_STATES));
 const stateOrAll = named("state or ''", oneOf('', ...BASIC_STATES));
 const anyState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
 const anyStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 const bulkResult = tuple(u53, u53);
-/** [[body, delay_ms, priority, dedup id, expire_ms]...]. */
+/** The messages to produce: [[body, delay_ms, priority, deduplication ID, expire_ms]...]. */
 const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), batchLimit.value);
 
-/** [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
+/** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
 const SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
 const BLOCKED_NOTE =
   'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
@@ -698,7 +694,7 @@ export const QUEUE_SERVICE = {
     'queue.missing': read(141, {
       since: 4,
       about: QUEUE_NAMING,
-      // A worker that has lost the write permission has lost its messages too, and learns that from the rejection.
+      // A worker that has lost the write permission has also lost its messages, and learns that from the rejection.
       needs: WRITE_QUEUE,
       argument: tuple(list(id, batchLimit.value)),
       result: list(id, batchLimit.value),
@@ -709,15 +705,15 @@ export const QUEUE_SERVICE = {
   },
 } as const;
 
-/** How an acknowledgement ends that produces nothing: with an empty list. */
+/** The last byte of a `queue.ack` argument that has no follow-up messages: an empty MessagePack array. */
 const EMPTY_ARRAY_TAG = 0x90;
 
-/** True when the argument of a `queue.ack` has messages that it produces. */
+/** True if the encoded argument of a `queue.ack` has follow-up messages to produce. */
 export function hasFollowUps(argument: Buffer): boolean {
   return argument[argument.length - 1] !== EMPTY_ARRAY_TAG;
 }
 
-/** Other queues than the default one are named. */
+/** The queue name that precedes a formatted command, or '' for the default queue. */
 function prefixOf(queue: string): string {
   return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;
 }

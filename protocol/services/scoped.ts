@@ -1,7 +1,7 @@
 /**
- * Scoped listings. A listing needs `read all`; for any other user, the node substitutes its scoped form, which carries
- * the user's permission patterns. The patterns are part of the argument so that every replica computes the same response
- * to a fenced listing, whatever it knows about users.
+ * Scoped listings. A listing needs the permission `read all`. For any other user, the node substitutes its scoped
+ * variant, which carries the user's permission patterns. The patterns are part of the argument so that every replica
+ * computes the same response to a fenced listing, whatever it knows about users.
  */
 import { list, text, tuple } from '../fields.js';
 import { LIMITS } from '../limits.js';
@@ -11,15 +11,14 @@ import { USER_SERVICE } from './users.js';
 
 const PATTERNS = list(text(LIMITS.name_length_max), USER_SERVICE.limits.rights_max.value);
 
-/** What a scoped listing declares in addition to an operation. */
+/** The extra declaration of a scoped listing, which is restricted to the names that a user may read. */
 export interface ListingScope {
-  /** The number of the listing that it replaces. */
+  /** The operation number of the unrestricted listing that the scoped listing replaces. */
   readonly replaces: number;
-  /** The kind of names that it lists. */
   readonly kind: ResourceKind;
 }
 
-/** Declares the scoped form of `listing`, which is the operation called `name`. */
+/** Declares a variant of `listing`, the operation called `name`, that returns only the names that a user may read. */
 export function scopedListing<A, R>(
   number: number,
   kind: ResourceKind,

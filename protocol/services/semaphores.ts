@@ -1,4 +1,4 @@
-/** Semaphores: so many permits under a name. Owners take several together, first come, first served. */
+/** Declares semaphores: named pools of permits. An owner acquires several permits atomically, in FIFO order. */
 import { identifier, quantity, ranged } from '../bounds.js';
 import { list, named, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';

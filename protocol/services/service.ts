@@ -1,22 +1,22 @@
 /**
- * What a service is, declared once: its operations, what of it has a limit, what is measured. The catalogues (operations.ts, metrics.ts), where
- * clients send its operations, how `log` tells its entries and the tables of docs/reference.md follow from that.
+ * The types for declaring a service: its operations, limits and metrics. The operation and metric registries, request
+ * routing, the output of `log` and the tables in docs/reference.md are derived from these declarations.
  */
 import { decode } from '../codec.js';
 import type { Field } from '../fields.js';
 import type { MetricDeclaration, MetricKind } from '../metric.js';
 import type { AccessRequirement, AccessRule } from '../rights.js';
 
-/** `command` goes through the log, `read` is answered after a read index. */
+/** A `command` goes through the Raft log. A `read` is served after obtaining a read index. */
 export type OperationKind = 'command' | 'read';
 
-/** What can outlast the permission check of a command: its wait for an outcome, or a hold that it gets. */
+/** What can outlast a command's permission check: its wait for an outcome, or a hold that it acquires. */
 export type LastingEffect = 'wait' | 'hold';
 
-/** What may be called so: the queues, say, or the keys. */
+/** The rule for valid names of one kind of resource, such as queues or keys. */
 export interface NamingRule {
   isValid(name: string): boolean;
-  /** The same in words. */
+  /** The rule as text, for error messages. */
   readonly rule: string;
 }
 
@@ -28,11 +28,11 @@ export interface StagedFile {
   readonly nodes: readonly string[];
 }
 
-/** An operation: the argument `A` that stands in the body of a command or a read, and the result `R`, a MessagePack value each. */
+/** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
 export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly number: number;
   readonly form: F;
-  /** What the envelope names. Left out where that is nothing, or does not matter. */
+  /** The rule for the name in the envelope. Absent if the operation does not use that name. */
   readonly about?: NamingRule;
   readonly argument: Field<A>;
   /** True if any body is accepted, because the handler never reads it. */
@@ -43,45 +43,39 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
    */
   readonly takes?: string;
   readonly result: Field<R>;
-  /** The version of log entries (node/docs/design/storage.md, "Formats") that first had it. */
+  /** The log entry version that introduced the operation (node/docs/design/storage.md, "Formats"). */
   readonly since: number;
-  /** What whoever asks for it has to be allowed. @throws when `body` holds no argument of it */
+  /** Returns the access that the caller must have. @throws if `body` is not a valid argument */
   needs(body: Buffer, name: string): readonly AccessRequirement[];
-  /**
-   * What a revoked permission must end. The service lists these waits and holds as claims (node/services/claims.ts).
-   * Default: the operation leaves neither.
-   */
+  /** The waits and holds (claims) that must end if the caller's permission is revoked. Default: none. */
   readonly lasting?: readonly LastingEffect[];
-  /** True when it takes space, with this argument: then it is refused while too few members have room on their disks. */
+  /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
   readonly grows: (argument: Buffer) => boolean;
-  /** The file whose chunks the argument names. The log cannot know whether they exist, so the leader checks first. */
+  /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */
   staged?(argument: A): StagedFile;
-  /** For the table of operations: the names of what argument and result hold, and what it does. */
+  /** The description of the operation, its argument and its result in the protocol reference. */
   readonly meaning: string;
-  /**
-   * It as an entry of the log, in words. `name`: what it is about; `lane`: its number in the lane of its session.
-   * @throws FieldError when `argument` is none of its
-   */
+  /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */
   explain(argument: unknown, name: string, lane: number): string;
 }
 
-/** What has to be said of an operation. */
+/** The input from which `command` and `read` build an operation. */
 export interface OperationSpec<A, R>
   extends Pick<
     Operation<A, R>,
     'about' | 'argument' | 'ignoresArgument' | 'lasting' | 'staged' | 'takes' | 'result' | 'since' | 'meaning'
   > {
-  /** Left out for what never takes space. */
+  /** Whether the operation adds data, and so needs free disk space. Default: false. */
   readonly grows?: boolean | ((argument: Buffer) => boolean);
   readonly needs: AccessRule<A>;
   readonly text: (argument: A, name: string, lane: number) => string;
 }
 
-/** An operation that goes through the log. */
+/** Declares an operation that goes through the Raft log. */
 export const command = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'command'> =>
   createOperation(number, 'command', spec);
 
-/** An operation that only looks. */
+/** Declares a read-only operation. */
 export const read = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'read'> =>
   createOperation(number, 'read', spec);
 
@@ -105,7 +99,6 @@ function createOperation<A, R, F extends OperationKind>(
   };
 }
 
-/** A bound, and what it is a bound of. */
 export interface LimitDeclaration {
   readonly value: number;
   readonly meaning: string;
@@ -113,18 +106,17 @@ export interface LimitDeclaration {
 
 export const limit = (value: number, meaning: string): LimitDeclaration => ({ value, meaning });
 
-/** Limits as plain numbers, which a test may turn down. */
+/** Limits as plain numbers, which a test can lower. */
 export type LimitValues<L> = { readonly [N in keyof L]: number };
 
 export function toLimitValues<L extends Readonly<Record<string, LimitDeclaration>>>(limits: L): LimitValues<L> {
   return Object.fromEntries(Object.entries(limits).map(([name, { value }]) => [name, value])) as LimitValues<L>;
 }
 
-/** A service as declared. */
 export interface ServiceDeclaration {
-  /** Which group serves it: that of the shard to which the name hashes that an operation is about, `c`, or any by itself. */
+  /** The Raft group that serves the operations: the shard that the name hashes to, `c`, or each group for itself. */
   readonly home: 'shard' | 'c' | 'any';
-  /** By name: `line.take`. */
+  /** The operations by name, such as `line.take`. */
   readonly operations: Readonly<Record<string, Operation<unknown, unknown>>>;
   readonly limits: Readonly<Record<string, LimitDeclaration>>;
   readonly metrics: Readonly<Record<string, MetricDeclaration<MetricKind, string>>>;

@@ -1,4 +1,4 @@
-/** All services. Whoever adds one writes its declaration and names it here: the catalogues and the tables of the pages follow. */
+/** The list of all services. The registries and the generated reference tables include any service added here. */
 import { BACKUP_SERVICE } from './backups.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
@@ -24,12 +24,11 @@ export const SERVICES = [
 ] as const;
 
 type Service = (typeof SERVICES)[number];
-/** Of a choice of types, one that is all of them. */
 type UnionToIntersection<T> = (T extends unknown ? (member: T) => void : never) extends (intersection: infer A) => void
   ? A
   : never;
 
-/** What all services declare of a kind, by name. */
+/** Merges the operations, metrics or limits of all services into one object, keyed by name. */
 export function mergeDeclarations<K extends 'operations' | 'metrics' | 'limits'>(
   kind: K,
 ): UnionToIntersection<Service[K]> {

@@ -1,4 +1,4 @@
-/** Sessions: what a client has at the cluster, and with which all goes that it holds. Opened and ended by entries of `c`. */
+/** Declares sessions: the leases that own everything a client holds. The coordination group `c` opens and ends them. */
 import { identifier, ranged } from '../bounds.js';
 import { flag, list, named, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
@@ -16,7 +16,7 @@ const limits = {
 const client = text(LIMITS.name_length_max);
 const session = named('session', u53);
 
-/** What the `session.open` of a cache is about, as its envelope names it. */
+/** The envelope name with which a cache marks its `session.open`. */
 export const CACHE_SESSION_MARKER = 'cache';
 
 export const SESSION_SERVICE = {
@@ -33,7 +33,7 @@ export const SESSION_SERVICE = {
   operations: {
     'session.open': command(1, {
       since: 1,
-      // Nodes keep each other's newest values: nobody else may pass for the cache of one.
+      // Node caches hold each other's unflushed writes, so an ordinary client must not impersonate a node's cache.
       needs: ([name], marker) =>
         marker === CACHE_SESSION_MARKER && nodeOfCache(name) !== undefined ? OPERATE_ACCESS : NO_PERMISSION,
       argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),

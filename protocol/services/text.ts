@@ -1,12 +1,10 @@
-/** Values as people would type them: for commands in words. */
+/** Formats values in CLI syntax, for the descriptions of commands in the log view. */
 import { decodePlainBody } from '../body-value.js';
 
-/** Values in more bytes than this are not decoded to be shown. */
 const DECODED_BYTES_MAX = 1024;
-/** Bytes of a byte string that are shown. */
 const HEX_BYTES_MAX = 32;
 
-/** A MessagePack value as it would be typed. */
+/** Formats a MessagePack value as a user would type it. A large value is shown only as its size. */
 export function formatEncoded(bytes: Buffer): string {
   if (bytes.length > DECODED_BYTES_MAX) return `${bytes.length} bytes`;
   const value = decodePlainBody(bytes);
@@ -14,7 +12,7 @@ export function formatEncoded(bytes: Buffer): string {
   return isUndecoded ? formatHex(bytes) : JSON.stringify(toDisplayValue(value));
 }
 
-/** The value with byte strings in hexadecimal. */
+/** Converts a value for JSON output, with binaries in hexadecimal and dates as `$date`. */
 function toDisplayValue(value: unknown): unknown {
   if (Buffer.isBuffer(value)) return formatHex(value);
   if (value instanceof Date) return { $date: value.toISOString() };
@@ -27,17 +25,16 @@ function formatHex(bytes: Buffer): string {
   return `hex:${bytes.toString('hex', 0, HEX_BYTES_MAX)}${bytes.length > HEX_BYTES_MAX ? '…' : ''}`;
 }
 
-/** ` --wait 5s`; nothing for 0 ms. */
+/** Formats a duration flag such as ` --wait 5s`. Returns '' for 0 ms. */
 export function formatMsFlag(name: string, ms: number): string {
   return ms === 0 ? '' : ` --${name} ${formatExactMs(ms)}`;
 }
 
-/** Who a command is for, of the owners that a session has. */
 export function formatOwner(owner: number): string {
   return ` (owner ${owner})`;
 }
 
-/** `1h`, `2m`, `5s`, `1500ms`: in the largest unit in which it is whole. */
+/** Formats a duration in the largest unit that divides it exactly: `1h`, `2m`, `5s`, `1500ms`. */
 export function formatExactMs(ms: number): string {
   if (ms % 3_600_000 === 0 && ms > 0) return `${ms / 3_600_000}h`;
   if (ms % 60_000 === 0 && ms > 0) return `${ms / 60_000}m`;

@@ -1,7 +1,4 @@
-/**
- * Users: programs and people who may come in without the certificate of a node, and what each of them may do. Their secrets are known to nobody else: what is
- * kept is the SHA-256 of each.
- */
+/** Declares users and their permissions. A user authenticates with a secret, of which only the SHA-256 is stored. */
 import { clamped, opaque, ranged } from '../bounds.js';
 import { bytes, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
@@ -18,10 +15,8 @@ const limits = {
   user_ttl_ms_max: limit(2 ** 52, 'Longest `ttl_ms` of a user. Leaves room to add the cluster time.'),
 };
 
-/** Bytes of the hash of a secret. */
 export const SECRET_HASH_BYTES = 32;
 
-/** Bytes of the ID of a certificate authority, as a secret contains it. */
 export const AUTHORITY_ID_BYTES = 16;
 
 const name = text(LIMITS.name_length_max);
@@ -39,10 +34,9 @@ const USER_ROWS = list(
   limits.user_rows_max.value,
 );
 
-/** The authority of each secret of a user, the newest first; nil if it was not recorded. */
+/** The CA ID of each secret of a user, newest first; nil if the CA was not recorded. */
 export const SECRET_AUTHORITIES = list(orNull(bytes(AUTHORITY_ID_BYTES)), limits.secrets_max.value);
 
-/** A right as it travels. */
 export type PackedPermission = readonly [level: Permission['level'], kind: Permission['kind'], names: string];
 
 export const packPermissions = (permissions: readonly Permission[]): PackedPermission[] =>

@@ -1,4 +1,4 @@
-/** An accepted connection. The server counts it at once, but gets no events from it before the TLS handshake is complete. */
+/** An accepted connection. The server counts it immediately, but gets its data only after the TLS handshake. */
 import type net from 'node:net';
 import type tls from 'node:tls';
 import type { SocketHandlers } from '../env.js';
@@ -6,7 +6,7 @@ import { forwardSocketEvents, wrapSocket } from '../tcp.js';
 import { DeferredSocket } from './late-socket.js';
 
 export class AcceptedSocket extends DeferredSocket {
-  /** True when the other end has shown a certificate of this cluster. Set before the first event. */
+  /** True if the other end presented a node certificate of this cluster. Set before the first event. */
   certified = false;
   waits = false;
   readonly #tcpSocket: net.Socket;
@@ -25,12 +25,11 @@ export class AcceptedSocket extends DeferredSocket {
     });
   }
 
-  /** Sets the receiver of events. Must be called before data can arrive. */
+  /** Must be called before any data can arrive. */
   setHandlers(handlers: SocketHandlers): void {
     this.#handlers = handlers;
   }
 
-  /** The handshake is complete. */
   onHandshakeComplete(socket: tls.TLSSocket, certified: boolean): void {
     const handlers = this.#handlers;
     if (handlers === null || this.#tcpSocket.destroyed) return;

@@ -1,4 +1,4 @@
-/** Decides which certificate authority new secrets are for, and which users are not ready for it. */
+/** Decides which certificate authority (CA) new secrets are issued for, and which users have no secret for it yet. */
 import { X509Certificate } from 'node:crypto';
 import { findAnchors, keyIdOf, subjectOf, validFromMs, validToMs } from './chain.js';
 import type { Credentials } from './credentials.js';
@@ -6,28 +6,28 @@ import { extractCertificates } from './pem.js';
 import { findNewestCertificate } from './renewal.js';
 
 export interface AuthorityInfo {
-  /** As secrets contain it, in hexadecimal. */
+  /** The CA's ID as secrets contain it, in hexadecimal. */
   readonly id: string;
   readonly subject: string;
-  /** The start of its validity, ms since 1970. */
+  /** The start of the CA certificate's validity, in Unix ms. */
   readonly begins_at: number;
 }
 
-/** The authorities of one node. All IDs are in hexadecimal. */
+/** The certificate authorities that one node knows. All IDs are in hexadecimal. */
 export interface NodeAuthorities {
-  /** The trust anchors in `ca` that have not expired. */
+  /** The trust anchors in the `ca` file that have not expired. */
   readonly trusted: readonly AuthorityInfo[];
   /** The trust anchor of the node's certificate. */
   readonly root: string;
-  /** Every key in the chain that the node sends: a secret for any of them works. */
+  /** The ID of every key in the chain that the node sends. A secret for any of these keys works. */
   readonly served: readonly string[];
   /** The trust anchors of the certificates that the node's process has used before. */
   readonly former: readonly string[];
-  /** The certificate that `certs renew` has added, if the node does not show it yet. */
+  /** The ID of the certificate that `certs renew` has added, if the node does not present it yet. */
   readonly renewal: string | null;
 }
 
-/** A user, and the authority of each secret, the newest first; null if unknown. */
+/** A user and the CA ID of each of their secrets, newest first; null if the CA is unknown. */
 export type UserAuthorities = readonly [user: string, authorities: readonly (string | null)[]];
 
 export function describeAuthorities(
@@ -37,7 +37,7 @@ export function describeAuthorities(
 ): NodeAuthorities {
   const idOf = (certificate: X509Certificate) => keyIdOf(certificate).toString('hex');
   const trusted = new Map<string, AuthorityInfo>();
-  // A renewed copy does not make an authority newer, so the earliest copy counts.
+  // A renewed certificate does not make its CA newer, so the earliest copy counts.
   for (const anchor of findAnchors(extractCertificates(credentials.ca)).sort((a, b) => validFromMs(b) - validFromMs(a)))
     if (now < validToMs(anchor))
       trusted.set(idOf(anchor), { id: idOf(anchor), subject: subjectOf(anchor), begins_at: validFromMs(anchor) });
@@ -49,9 +49,9 @@ export function describeAuthorities(
 }
 
 /**
- * The authority to which a node is going to change, or null. `ca` holds two authorities both before and after the
- * change, in any order, and can be a company's whole bundle. So the users' secrets decide if they can, and otherwise a
- * single other authority counts if it is not older than the current one.
+ * The ID of the CA to which a node is going to rotate, or null. The `ca` file holds two CAs both before and after a
+ * rotation, in any order, and can be a company's whole bundle. So the users' secrets decide if they can. Otherwise a
+ * single other CA counts if it is not older than the current one.
  */
 export function findNextAuthority(node: NodeAuthorities, users: readonly UserAuthorities[]): string | null {
   if (node.renewal !== null) return node.renewal;
@@ -66,18 +66,18 @@ export function findNextAuthority(node: NodeAuthorities, users: readonly UserAut
   return candidate.begins_at > (current?.begins_at ?? 0) || winsTie(candidate, current, users) ? candidate.id : null;
 }
 
-/** Scripts create both authorities within a second. The one that users already have secrets for is then the old one. */
+/** Scripts can create both CAs in the same second. Then the CA that users already have secrets for is the old one. */
 function winsTie(other: AuthorityInfo, current: AuthorityInfo | undefined, users: readonly UserAuthorities[]): boolean {
   const wasIssued = users.some(([, [newer, older]]) => newer === current?.id && older === null);
   return other.begins_at === current?.begins_at && !wasIssued;
 }
 
-/** Users who have secrets, but none that is known to be for `authority`. */
+/** The users who have secrets, but none that is known to be for `authority`. */
 export function findUsersWithoutSecret(authority: string, users: readonly UserAuthorities[]): string[] {
   return users.filter(([, ids]) => ids.length > 0 && !ids.includes(authority)).map(([user]) => user);
 }
 
-/** Users whose secrets are all known to be for authorities that are not `served`. */
+/** The users whose secrets are all known to be for CAs that are not in `served`. */
 export function findLockedOutUsers(served: readonly string[], users: readonly UserAuthorities[]): string[] {
   return users
     .filter(([, ids]) => ids.length > 0 && ids.every((id) => id !== null && !served.includes(id)))
@@ -86,7 +86,7 @@ export function findLockedOutUsers(served: readonly string[], users: readonly Us
 
 const SHOWN_NAMES_MAX = 20;
 
-/** Joins names for a message, and counts those beyond the first 20. */
+/** Joins up to 20 names for a message, followed by the number of any others. */
 export function joinNames(names: readonly string[]): string {
   const suffix = names.length > SHOWN_NAMES_MAX ? ` and ${names.length - SHOWN_NAMES_MAX} more` : '';
   return names.slice(0, SHOWN_NAMES_MAX).join(', ') + suffix;

@@ -1,30 +1,28 @@
-/** Reads and writes the three files of a certificate: the certificate itself, its key, and its authorities. */
+/** Reads and writes a node's three PEM files: the certificate, its private key, and the CA certificates. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Credentials, type PemFiles, parseCredentials } from './credentials.js';
 import { decodePem, type PemSettingName } from './pem.js';
 
-/** The paths of the three files. */
 type PemPaths = PemFiles;
 
 export interface CertificatePaths extends PemPaths {
-  /** The name in the certificate to use; '' for the first one. */
+  /** The DNS name in the certificate to use, or '' for the first name. */
   readonly tls_name: string;
 }
 
-/** @throws Error when a file cannot be read, or when they do not fit together */
+/** @throws Error if a file cannot be read, or if the files do not match each other */
 export function readCredentials(paths: CertificatePaths): Credentials {
   const read = (name: PemSettingName) => decodePem(name, readFileSync(paths[name]));
   return parseCredentials({ cert: read('cert'), key: read('key'), ca: read('ca') }, paths.tls_name);
 }
 
-/** Where the files are in a folder. */
 export function pemPathsIn(directory: string): PemPaths {
   const path = (name: string) => resolve(join(directory, `${name}.pem`));
   return { cert: path('cert'), key: path('key'), ca: path('ca') };
 }
 
-/** Writes the files. Only their owner may read the key. */
+/** Writes the certificate, key and CA files. Only the file's owner can read the private key. */
 export function writePemFiles(paths: PemPaths, { cert, key, ca }: PemFiles): void {
   writeFileSync(paths.cert, cert, { mode: 0o644 });
   writeFileSync(paths.key, key, { mode: 0o600 });

@@ -1,9 +1,9 @@
 /**
- * Builds certificate chains and the set of trusted authorities, independent of the order of certificates in the files.
+ * Builds certificate chains and the set of trusted CAs, independent of the order of certificates in the files.
  *
  * A trust anchor is a certificate in `ca` that is self-signed, or a CA certificate whose issuer is not in `ca`. So an
- * intermediate alone is trusted, without its root and the root's other intermediates. Next to its root, it is trusted
- * only while the root is valid.
+ * intermediate alone is trusted, without its root and the root's other intermediates. If its root is also in `ca`, the
+ * intermediate is trusted only while the root is valid.
  */
 import { createHash, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
@@ -11,12 +11,11 @@ import { anchorPem } from './dialer.js';
 import { extractCertificates } from './pem.js';
 
 const ID_BYTES = 16;
-/** Maximum number of certificates in a chain. */
 export const CHAIN_LENGTH_MAX = 10;
-/** Limits the search, which is exponential in the number of cross-signed copies. */
+/** Limits the path search, which is exponential in the number of cross-signed copies. */
 const PATHS_MAX = 500;
 
-/** The ID by which secrets name an authority: the first 16 bytes of the SHA-256 of its public key. */
+/** The ID by which secrets identify a CA: the first 16 bytes of the SHA-256 of its public key. */
 export function keyIdOf({ publicKey }: X509Certificate): Buffer {
   const key = publicKey.export({ type: 'spki', format: 'der' });
   return createHash('sha256').update(key).digest().subarray(0, ID_BYTES);
@@ -29,7 +28,7 @@ export function isValidAt(certificate: X509Certificate, now: number): boolean {
   return validFromMs(certificate) <= now && now < validToMs(certificate);
 }
 
-/** The subject on one line. cert-manager leaves it empty by default. */
+/** The subject on one line, or the alternative names if it is empty, which is the default of cert-manager. */
 export function subjectOf({ subject, subjectAltName }: X509Certificate): string {
   return toSingleLine(subject || subjectAltName);
 }
@@ -55,7 +54,7 @@ export function findAnchors(ca: readonly X509Certificate[]): X509Certificate[] {
   return ca.filter((cert) => isSelfSigned(cert) || (cert.ca && !ca.some((issuer) => isIssuedBy(cert, issuer))));
 }
 
-/** Every path from `leaf` upwards through `pool`, of every length. */
+/** Every certification path of any length from `leaf` through the issuers in `pool`. */
 function findPaths(leaf: X509Certificate, pool: readonly X509Certificate[]): X509Certificate[][] {
   const paths = [[leaf]];
   for (const path of paths) {
@@ -75,9 +74,9 @@ function isSameAuthority(cert: X509Certificate, other: X509Certificate): boolean
 export interface CertificateChain {
   /** The certificates to send, the leaf first. Includes the root, for clients that know only its key. */
   readonly certificates: readonly X509Certificate[];
-  /** The trust anchor that new secrets name. */
+  /** The trust anchor that new secrets identify. */
   readonly anchor: X509Certificate;
-  /** When the last path to a trust anchor expires, ms since 1970. */
+  /** When the last path to a trust anchor expires, in Unix ms. */
   readonly expires_at: number;
 }
 
@@ -96,12 +95,12 @@ export function buildChain(
   const usable = trusted.some(isValid) ? trusted.filter(isValid) : trusted;
   const expiryOf = (path: readonly X509Certificate[]) => Math.min(...path.map(validToMs));
   const isRooted = (path: readonly X509Certificate[]) => Number(isSelfSigned(path.at(-1) ?? leaf));
-  // Of a cross-signed pair, the nearer root is the one that stays.
+  // Prefer the shorter path: of two cross-signed roots, the nearer one remains after a rotation.
   const [best] = [...usable].sort(
     (a, b) => isRooted(b) - isRooted(a) || a.length - b.length || expiryOf(b) - expiryOf(a),
   );
   if (best === undefined) throw new Error(describeBrokenChain(paths));
-  // The longest chain has the most keys, and so serves the secrets of the most authorities.
+  // The longest chain has the most keys, so it works with the secrets of the most CAs.
   const [longest = best] = paths
     .filter((path) => isValid(path) && path.some(isAnchor))
     .sort(
@@ -116,12 +115,12 @@ export function buildChain(
   return { certificates, anchor, expires_at: Math.max(...usable.map(expiryOf)) };
 }
 
-/** Breaks the tie between copies of an authority that all outlast the leaf. */
+/** Breaks the tie between copies of a CA certificate that all outlast the leaf. */
 function sumOfExpiries(path: readonly X509Certificate[]): number {
   return path.reduce((sum, cert) => sum + validToMs(cert), 0);
 }
 
-/** Without duplicates, the longest-lived first. */
+/** Removes duplicates, and sorts the certificates with the latest expiry first. */
 function sortByExpiry(certificates: readonly X509Certificate[]): X509Certificate[] {
   const unique = new Map(certificates.map((cert) => [cert.fingerprint256, cert]));
   return [...unique.values()].sort((a, b) => validToMs(b) - validToMs(a) || a.raw.compare(b.raw));
@@ -134,13 +133,13 @@ function describeBrokenChain(paths: readonly (readonly X509Certificate[])[]): st
   return `cert is not signed by a CA in the ca file: the certificate of the issuer "${issuerOf(top)}" is in neither the cert file nor the ca file, or has a different key; append the missing intermediate to the cert file, or add the missing root to the ca file`;
 }
 
-/** What TLS needs in order to trust exactly what a `ca` file says. */
+/** The TLS options that trust exactly the CAs in a `ca` file. */
 export interface TrustOptions {
   readonly ca: string;
   readonly allowPartialTrustChain: boolean;
 }
 
-/** Leaves out what has expired at `now`: OpenSSL follows the first issuer that it finds, and does not try another. */
+/** Omits certificates that have expired at `now`, because OpenSSL tries only the first issuer that it finds. */
 export function buildTrustOptions(pem: string, now = Date.now()): TrustOptions {
   const certificates = sortByExpiry(extractCertificates(pem));
   const anchors = findAnchors(certificates);
@@ -150,7 +149,7 @@ export function buildTrustOptions(pem: string, now = Date.now()): TrustOptions {
       anchors.includes(cert) ||
       (cert.ca && findPaths(cert, unexpired).some((path) => path.some((issuer) => anchors.includes(issuer)))),
   );
-  // With an empty `ca`, Node would trust its built-in roots. The original text yields the right error instead.
+  // With an empty `ca`, Node.js would trust its built-in roots. The original text yields the right error instead.
   if (trusted.length === 0) return { ca: pem, allowPartialTrustChain: false };
   const partialAnchors = trusted.filter((cert) => anchors.includes(cert) && !isSelfSigned(cert));
   return {

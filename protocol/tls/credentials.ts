@@ -1,54 +1,53 @@
-/** Checks that a certificate, its key and its authorities fit together. Works on texts and reads no files. */
+/** Checks that a certificate, its private key and its CA certificates match. Works on PEM text and reads no files. */
 import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto';
 import { buildChain, keyIdOf } from './chain.js';
 import { extractCertificates, hasEncryptedKey, parseCertificates } from './pem.js';
 
 export { extractCertificates, keyIdOf };
 
-/** The contents of the three files, in PEM. */
+/** The PEM text of the certificate, private key and CA files. */
 export interface PemFiles {
-  /** The certificate, followed by intermediate ones if there are any. */
+  /** The certificate, followed by any intermediate certificates. */
   readonly cert: string;
-  /** One private key or several: that of `cert` is used. So a new key can be in place before its certificate is. */
+  /** One or more private keys, so that a new key can be installed before its certificate. The matching key is used. */
   readonly key: string;
   readonly ca: string;
 }
 
-/** A certificate, key and authorities that fit together. */
+/** A certificate, private key and CA certificates that have been checked to match. */
 export interface Credentials extends PemFiles {
-  /** The name of the cluster in the certificate. Clients check this name, whatever the address of the node. */
+  /** The cluster's DNS name in the certificate. Clients check this name, whatever the node's address. */
   readonly name: string;
   /** The certificates from `cert` to its root. The root is sent too, for clients that know only its key. */
   readonly chain: string;
-  /** The one key of `cert`. */
   readonly privateKey: string;
-  /** Identifies the root: the first 16 bytes of the SHA-256 of its public key. */
+  /** The ID of the root certificate: the first 16 bytes of the SHA-256 of its public key. */
   readonly rootId: Buffer;
-  /** The IDs of all keys in `chain`, in its order. A secret for any of them works. */
+  /** The IDs of all keys in `chain`, in chain order. A secret for any of these keys works. */
   readonly authorities: readonly Buffer[];
-  /** When the first certificate of the chain expires, ms since 1970. */
+  /** The earliest expiry time in the chain, in Unix ms. */
   readonly expires_at: number;
 }
 
 const KEY_PEM = /-----BEGIN ([A-Z ]*PRIVATE KEY)-----[^-]+-----END \1-----/g;
-/** Object identifiers of the purposes serverAuth and clientAuth. */
 const SERVER_AUTH_OID = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH_OID = '1.3.6.1.5.5.7.3.2';
 
-/** The private key of a certificate among those in a PEM text; undefined when it is not there. @throws Error when one is invalid */
+/** Finds a certificate's private key in PEM text, if it is there. @throws Error if a key is invalid */
 export function findPrivateKey(certificate: X509Certificate, pem: string): string | undefined {
-  // What is no such block may still be a key in a form that only OpenSSL knows, or it says what is wrong.
+  // Without a matching block, OpenSSL gets the whole text: it may know the format, or else reports the problem.
   return (pem.match(KEY_PEM) ?? [pem]).find((block) => matchesKey(certificate, createPrivateKey(block)));
 }
 
-/** True when the certificate has exactly this name. A wildcard is not accepted, because other programs may have one from the same authority. */
+/** True if the certificate has exactly this name. Wildcards fail, since other services may have one from that CA. */
 export function isIssuedFor(certificate: X509Certificate, name: string): boolean {
   return certificate.checkHost(name, { wildcards: false, subject: 'never' }) !== undefined;
 }
 
 /**
- * Checks that the files fit together; `checkCredentials` checks that they work. For `name` '' the certificate's first
- * DNS name is used. `now` decides between copies of an authority. @throws Error that names the cause and the next step
+ * Checks that the files match (`checkCredentials` checks that they work). `name` defaults to the certificate's first
+ * DNS name. `now` selects among copies of a CA certificate.
+ * @throws Error with the cause and the next step
  */
 export function parseCredentials(files: PemFiles, name = '', now = Date.now()): Credentials {
   const [leaf, ...intermediates] = parseCertificates('cert', files.cert);
@@ -59,7 +58,7 @@ export function parseCredentials(files: PemFiles, name = '', now = Date.now()): 
     throw new Error("cert has no DNS name: have it issued with the cluster's name as a subject alternative name");
   if (!isIssuedFor(leaf, dnsName))
     throw new Error(`cert is not valid for ${dnsName}: it was issued for ${leaf.subjectAltName ?? 'no name'}`);
-  // A node is a server, and a client of other nodes.
+  // A node is both a TLS server and a TLS client of other nodes.
   const purposes: readonly string[] | undefined = leaf.keyUsage;
   for (const [purpose, role] of [
     [SERVER_AUTH_OID, 'servers'],
@@ -103,7 +102,7 @@ function matchesKey(certificate: X509Certificate, key: KeyObject): boolean {
   try {
     return certificate.checkPrivateKey(key);
   } catch {
-    // The key is of another type than the certificate's.
+    // The key's type differs from that of the certificate's key.
     return false;
   }
 }

@@ -1,12 +1,12 @@
 /**
  * Opens the TLS connections of a client that has secrets, and chooses the secret for each connection.
  *
- * A secret names the key of an authority. The client reads a node's certificates over a connection that sends nothing,
- * finds the certificate with that key, and connects again with that certificate as its only trust anchor. While the
- * cluster changes its CA, nodes show different certificates. Each secret is sent only to a node that its own authority
- * has certified, so a thief of the old key never receives the new secret.
+ * A secret identifies the key of a CA. The client reads a node's certificates over a connection that sends nothing,
+ * finds the certificate with that key, and reconnects with that certificate as its only trust anchor. During a CA
+ * rotation, nodes present different certificates. Each secret is sent only to a node that its own CA has certified, so
+ * an attacker with the old key never receives the new secret.
  *
- * The deputy thread receives these functions as text, so they use nothing but their arguments.
+ * The keepalive thread receives these functions as source text, so they must use only their arguments.
  */
 import type { X509Certificate as Certificate, createHash as createHashFunction } from 'node:crypto';
 import type tlsModule from 'node:tls';
@@ -34,12 +34,12 @@ export interface DialerModules {
 }
 
 export interface DialHandlers {
-  /** The node is verified, and `secret` can be sent to it. */
+  /** Called when the node is verified, so that `secret` can be sent to it. */
   open(socket: tlsModule.TLSSocket, secret: string | undefined): void;
   failed(error: Error | null): void;
 }
 
-/** Calls exactly one of the handlers, later. Returns a function that cancels the attempt. */
+/** Connects, and calls exactly one of the handlers asynchronously. Returns a function that cancels the attempt. */
 export type Dial = (
   endpoint: { host: string; port: number },
   trust: TrustSettings,
@@ -50,7 +50,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
   const CHAIN_LENGTH_MAX = 10;
   const CACHE_ENTRIES_MAX = 256;
   const minVersion = 'TLSv1.3';
-  /** Trust anchors by the ID of their key, and the ID that each address had last. */
+  /** The trust anchors by key ID. `lastIds` has the key ID that each address presented last. */
   const anchors = new Map<string, tlsModule.SecureContext>();
   const lastIds = new Map<string, string>();
   const contextsByCa = new Map<string, tlsModule.SecureContext>();
@@ -61,13 +61,13 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
     return value;
   }
 
-  /** As `rootOf` in chain.ts, in hexadecimal. */
+  /** A copy of `rootOf` that returns hexadecimal, because `createDialer` cannot use imports. */
   function keyIdOf({ publicKey }: Certificate): string {
     const key = publicKey.export({ type: 'spki', format: 'der' });
     return createHash('sha256').update(key).digest('hex').slice(0, 32);
   }
 
-  /** As `sentBy` in chain.ts. */
+  /** A copy of `readPeerChain`, because `createDialer` cannot use imports. */
   function readPeerChain(socket: tlsModule.TLSSocket): Certificate[] {
     const chain: Certificate[] = [];
     for (
@@ -89,7 +89,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
     let activeSocket: tlsModule.TLSSocket;
     let isCancelled = false;
 
-    /** `onOpen` returns false to close the connection instead of keeping it. */
+    /** If `onOpen` returns false, the connection is closed. */
     function connect(
       options: tlsModule.ConnectionOptions,
       onOpen: (socket: tlsModule.TLSSocket) => boolean,
@@ -116,7 +116,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       chooseSecret: (socket: tlsModule.TLSSocket) => string | undefined,
       onClose: (error: Error | null) => void,
     ): void {
-      // As `isFor` in credentials.ts.
+      // The same check as `isIssuedFor`: the name must match exactly, without wildcards.
       const checkServerIdentity = (_: string, { raw }: tlsModule.PeerCertificate) =>
         new X509Certificate(raw).checkHost(name, { wildcards: false, subject: 'never' }) === undefined
           ? new Error(`the server's certificate is not valid for cluster ${name}`)
@@ -167,7 +167,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       const candidates = [lastIds.get(address), ...secrets.map(({ authority }) => authority)];
       const id = candidates.find((candidate) => anchors.has(candidate ?? '') && secretFor(candidate) !== undefined);
       const context = anchors.get(id ?? '');
-      // An error of the operating system has an errno. Any other error can mean that the node has a new certificate.
+      // An operating system error has an errno. Any other error can mean that the node has a new certificate.
       const retry = (error: NodeJS.ErrnoException | null) =>
         error === null || error.errno !== undefined || error instanceof AggregateError || error.code === 'ECONNRESET'
           ? handlers.failed(error)

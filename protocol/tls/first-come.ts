@@ -1,6 +1,6 @@
 /**
- * Begins one TLS handshake in each round of the event loop. A handshake takes some milliseconds of the node's only thread. So a node keeps working, and its
- * leaders keep their terms, when a thousand clients reconnect at once.
+ * Starts one TLS handshake per event loop iteration. A handshake blocks the node's only thread for a few milliseconds,
+ * so this keeps the node responsive and its leaders in place when a thousand clients reconnect concurrently.
  */
 const { setImmediate } = globalThis;
 
@@ -9,7 +9,6 @@ export class HandshakeQueue {
   readonly #normalQueue: (() => void)[] = [];
   #isBusy = false;
 
-  /** `isFirst`: begin before all others that are not. */
   add(start: () => void, hasPriority: boolean): void {
     (hasPriority ? this.#priorityQueue : this.#normalQueue).push(start);
     if (this.#isBusy) return;

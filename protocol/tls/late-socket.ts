@@ -1,4 +1,4 @@
-/** A connection that can be used before it is open: writes and calls wait until then. */
+/** A socket that can be used before its connection is open. Writes and other calls are buffered until then. */
 import type { Socket } from '../env.js';
 
 export class DeferredSocket implements Socket {
@@ -9,13 +9,13 @@ export class DeferredSocket implements Socket {
   #isPaused = false;
   #hasEnded = false;
 
-  /** `giveUp` is called when the connection is destroyed before it is open. */
+  /** `abort` is called if the socket is destroyed before the connection is open. */
   constructor(remote: string, abort: () => void) {
     this.remote = remote;
     this.#abort = abort;
   }
 
-  /** The connection is open. */
+  /** Attaches the open connection, and replays the buffered writes and calls. */
   attach(socket: Socket): void {
     this.#socket = socket;
     for (const data of this.#pendingWrites.splice(0)) socket.write(data);

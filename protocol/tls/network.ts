@@ -1,7 +1,4 @@
-/**
- * The network of a node that has a certificate. All connections use TLS 1.3, and between nodes both ends show a certificate. Within TLS the protocol is the same
- * as without it.
- */
+/** The network of a node with a certificate: the usual protocol over TLS 1.3, with mutual TLS between nodes. */
 
 import { X509Certificate } from 'node:crypto';
 import type net from 'node:net';
@@ -18,18 +15,17 @@ import { buildTrustOptions, keyIdOf, readPeerChain } from './chain.js';
 import { type Credentials, extractCertificates, isIssuedFor, type PemFiles } from './credentials.js';
 import { HandshakeQueue } from './first-come.js';
 
-/** The first byte of a TLS connection, and that of an unencrypted frame. */
 const TLS_FIRST_BYTE = 0x16;
 const FRAME_FIRST_BYTE = 0x00;
 const TLS_VERSION = { minVersion: 'TLSv1.3' } as const;
 
-/** A network with a certificate. When that is replaced, open connections stay. */
+/** A node's TLS network. Open connections are unaffected if its certificate is replaced. */
 export class TlsNetwork implements Network {
   #credentials: Credentials;
   #nodeContext: tls.SecureContext;
   #anonymousContext: tls.SecureContext;
   readonly #servers = new Set<tls.Server>();
-  /** Connections of those who are taken for nodes, and the IDs of the keys in their chains. */
+  /** The incoming connections that authenticated as nodes, with the IDs of the keys in their certificate chains. */
   readonly #peerKeyIds = new Map<tls.TLSSocket, readonly string[]>();
 
   constructor(credentials: Credentials) {
@@ -42,12 +38,12 @@ export class TlsNetwork implements Network {
     return this.#credentials;
   }
 
-  /** The name in the certificate. */
+  /** The cluster's DNS name in the certificate. */
   get name(): string {
     return this.#credentials.name;
   }
 
-  /** When the certificate expires, ms since 1970. */
+  /** When the certificate expires, in Unix ms. */
   get expires_at(): number {
     return this.#credentials.expires_at;
   }
@@ -58,7 +54,7 @@ export class TlsNetwork implements Network {
     return { cert, key, ca };
   }
 
-  /** Uses another certificate and other authorities from now on. */
+  /** Uses these credentials for all new connections. */
   setCredentials(credentials: Credentials): void {
     this.#nodeContext = createTlsContext(credentials);
     this.#anonymousContext = createTlsContext({ ca: credentials.ca });
@@ -66,7 +62,7 @@ export class TlsNetwork implements Network {
     for (const server of this.#servers) server.setSecureContext(contextOptions(credentials));
   }
 
-  /** Closes connections of nodes for which no authority vouches any more. A node of this cluster comes back with a certificate that is trusted. */
+  /** Closes connections from nodes whose CA is no longer trusted. A real member reconnects with a trusted chain. */
   disconnectUntrustedPeers(): void {
     const trusted = new Set(extractCertificates(this.#credentials.ca).map(hexKeyIdOf));
     for (const [socket, keyIds] of this.#peerKeyIds) if (!keyIds.some((id) => trusted.has(id))) socket.destroy();
@@ -93,7 +89,7 @@ export class TlsNetwork implements Network {
       if (accepted === undefined) socket.destroy();
       else accepted.onHandshakeComplete(socket, isNode);
     });
-    // The receiver of events is told when the connection closes.
+    // The socket's handlers are notified by the resulting close event.
     server.on('tlsClientError', (_, socket) => socket.destroy());
     this.#servers.add(server);
 
@@ -105,7 +101,8 @@ export class TlsNetwork implements Network {
         if (acceptedByRemote.get(remote) === socket) acceptedByRemote.delete(remote);
       });
       socket.setHandlers(accept(socket));
-      // The handshake begins when data arrives. The first byte tells whether the other end uses TLS; if not, it gets an unencrypted answer that it can read.
+      // The handshake begins when data arrives. If the first byte shows that the other end does not use TLS, it gets an
+      // unencrypted error that it can read.
       tcpSocket.once('readable', () => {
         const firstBytes: Buffer | null = tcpSocket.read();
         if (firstBytes === null) return;
@@ -150,7 +147,7 @@ export function tlsServerOptions(credentials: Credentials): tls.TlsOptions {
   return {
     ...contextOptions(credentials),
     requestCert: true,
-    // Clients have no certificate. They log in with a secret.
+    // Clients have no certificate. They authenticate with a secret.
     rejectUnauthorized: false,
     handshakeTimeout: LIMITS.hello_ms_max,
   };
@@ -188,7 +185,7 @@ export function connectTls(
   return wrapSocket(socket, address);
 }
 
-/** Replaces OpenSSL's error for a server without TLS by one that says so. */
+/** Replaces OpenSSL's obscure error for a server without TLS with a clear message. */
 export function clarifyTlsError(error: Error | null): Error | null {
   const { code = '' } = (error ?? {}) as NodeJS.ErrnoException;
   const isUnencrypted = code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_PACKET_LENGTH_TOO_LONG';

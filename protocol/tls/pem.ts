@@ -1,8 +1,8 @@
-/** Reads the text of certificate and key files, and names the common mistakes in their format. */
+/** Parses certificate and key files, and explains common errors in their format. */
 import { X509Certificate } from 'node:crypto';
 import { decodeAsciiText } from '../secret-text.js';
 
-/** The setting that names a file. */
+/** The name of the setting that gives a PEM file's path. */
 export type PemSettingName = 'cert' | 'key' | 'ca';
 
 const CERTIFICATE_BLOCK = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
@@ -10,7 +10,7 @@ const DER_SEQUENCE = 0x30;
 /** A PKCS#12 file is a sequence that begins with the version number 3. */
 const PKCS12_HEADER = /^30(?:80|81..|82....|83......)020103/;
 
-/** Decodes UTF-8 or UTF-16, with any line ends. @throws Error if the file is in a binary format */
+/** Decodes UTF-8 or UTF-16, with any line endings. @throws Error if the file is in a binary format */
 export function decodePem(name: PemSettingName, bytes: Buffer): string {
   const text = decodeAsciiText(bytes)
     .replace(/\uFEFF/g, '')
@@ -28,15 +28,15 @@ export function decodePem(name: PemSettingName, bytes: Buffer): string {
   );
 }
 
-/** All certificates in a PEM text. @throws Error if one is invalid */
+/** @throws Error if a certificate is invalid */
 export function extractCertificates(pem: string): X509Certificate[] {
-  // The blocks are wrapped anew, because templates indent them, or replace their line ends by spaces.
+  // The base64 is decoded here, because templates can indent PEM blocks or replace their newlines with spaces.
   return (pem.match(CERTIFICATE_BLOCK) ?? []).map(
     (block) => new X509Certificate(Buffer.from(block.replace(/-----[A-Z ]+-----/g, ''), 'base64')),
   );
 }
 
-/** The certificates of a node's file, at least one. @throws Error that names the cause and the next step */
+/** Parses a node's PEM file, which must have a certificate. @throws Error that names the cause and the next step */
 export function parseCertificates(name: PemSettingName, pem: string): [X509Certificate, ...X509Certificate[]] {
   let certificates: X509Certificate[];
   try {
@@ -46,7 +46,7 @@ export function parseCertificates(name: PemSettingName, pem: string): [X509Certi
       `${name} cannot be read: a certificate in it is corrupt (${(error as Error).message}); copy it again`,
     );
   }
-  // A half-written `ca` would otherwise drop an authority without notice.
+  // A partially written `ca` file would otherwise drop a CA silently.
   if (name === 'ca' && pem.split('-----BEGIN CERTIFICATE-----').length - 1 > certificates.length)
     throw new Error('ca is truncated: a certificate in it has no END line; copy it again');
   // OpenSSL stops reading at such a line, so the file would also fail in other tools and in older clients.

@@ -1,21 +1,22 @@
 /**
- * Renews the certificate that all nodes share, in steps that each node takes by itself. While all nodes are between two neighbouring steps, each trusts what any
- * other shows. All that is known of a renewal stands in the three files of the nodes, so whoever reads those can go on with it.
+ * Rotates the certificate that all nodes share, in steps that each node takes separately. As long as all nodes are
+ * within one step of each other, they trust each other's certificates. The nodes' three PEM files hold the entire state
+ * of a rotation, so an interrupted rotation can be resumed from them.
  */
 import type { X509Certificate } from 'node:crypto';
 import { extractCertificates, findPrivateKey, type PemFiles } from './credentials.js';
 
-/** `trust` the new certificate beside the old one, `show` it, `forget` the old one. */
+/** `trust`: add the new certificate to the trusted ones. `show`: present it. `forget`: remove the old certificate. */
 export const RENEWAL_STEPS = ['trust', 'show', 'forget'] as const;
 export type RenewalStep = (typeof RENEWAL_STEPS)[number];
 
-/** A certificate that vouches for itself, and its key. */
+/** A self-signed certificate and its private key. */
 export interface CertificateWithKey {
   readonly cert: string;
   readonly key: string;
 }
 
-/** The files after a step. A step that they have behind them changes nothing. */
+/** Returns the files after a rotation step. A step that was already applied changes nothing. */
 export function applyRenewalStep(step: RenewalStep, files: PemFiles, { cert, key }: CertificateWithKey): PemFiles {
   if (step === 'show') return { ...files, cert };
   if (step === 'forget') return { cert, key, ca: cert };
@@ -33,10 +34,7 @@ export function isStepApplied(step: RenewalStep, files: PemFiles, newest: Certif
   return isSamePem(cert, files.cert) && isSamePem(key, files.key) && isSamePem(ca, files.ca);
 }
 
-/**
- * The certificate to which the nodes change over, or have changed: the last one that any of them trusts. Null when another authority has made it, which then
- * renews it too.
- */
+/** The rotation's target: the last certificate that any node trusts. Null if an external CA handles renewal. */
 export function findNewestCertificate(nodes: readonly PemFiles[]): CertificateWithKey | null {
   const trusted = nodes.map(({ ca }) => extractCertificates(ca));
   const newest = trusted.reduce((longest, list) => (list.length > longest.length ? list : longest), []).at(-1);
@@ -58,7 +56,7 @@ function isSameCertificate(a: X509Certificate, b: X509Certificate): boolean {
   return a.fingerprint256 === b.fingerprint256;
 }
 
-/** What stands around the blocks of a file says nothing. */
+/** Compares only the PEM blocks, and ignores the text around them. */
 function isSamePem(a: string, b: string): boolean {
   const blocksOf = (text: string) => text.match(/-----BEGIN [\s\S]+?-----END [^-]+-----/g)?.join();
   return blocksOf(a) === blocksOf(b);

@@ -1,4 +1,4 @@
-/** The network of a client that logs in with a secret. dialer.ts explains how it verifies nodes. */
+/** The network of a client that authenticates with a secret. `createDialer` verifies the nodes. */
 import { createHash, X509Certificate } from 'node:crypto';
 import tls from 'node:tls';
 import { isAddress } from '../address.js';
@@ -19,7 +19,7 @@ export class SecretNetwork implements Network {
   readonly #explicitTrust: TrustOptions | null;
   readonly #dial = createDialer({ tls, X509Certificate, createHash, anchorPem });
 
-  /** `ca`: authorities to trust instead of the one in the secret, PEM. @throws ConcordError INVALID */
+  /** `ca`: PEM certificates to trust instead of the CA that the secret identifies. @throws ConcordError INVALID */
   constructor(source: SecretSource | SecretStore, ca?: string) {
     this.#store = SecretStore.from(source);
     this.#explicitTrust = ca === undefined ? null : parseCa(String(ca));

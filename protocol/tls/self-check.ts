@@ -1,4 +1,4 @@
-/** Validates credentials by a mutual TLS handshake in memory, with the options that nodes and clients really use. */
+/** Validates credentials with a mutual TLS handshake in memory, using the same options as real nodes and clients. */
 import type { X509Certificate } from 'node:crypto';
 import { Duplex } from 'node:stream';
 import tls from 'node:tls';
@@ -7,7 +7,7 @@ import type { Credentials } from './credentials.js';
 import { createTlsContext, tlsClientOptions, tlsServerOptions } from './network.js';
 import { extractCertificates } from './pem.js';
 
-/** Only a bug can stall a handshake in memory. */
+/** Only a bug can stall an in-memory handshake. */
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 /** The DER encoding of the key usage extension, up to its first byte of bits. The first bit is digitalSignature. */
@@ -61,7 +61,7 @@ function checkValidityPeriods(chain: readonly X509Certificate[], now: number): v
   }
 }
 
-/** OpenSSL reports all of these as an unsupported purpose or an invalid CA, without naming the certificate. */
+/** Explains a key usage error. OpenSSL reports only an unsupported purpose or invalid CA, without the certificate. */
 function describeUsageProblem([leaf, ...issuers]: readonly X509Certificate[]): string {
   const bits = KEY_USAGE_PATTERN.exec(leaf?.raw.toString('hex') ?? '')?.[1];
   if (bits !== undefined && (Number.parseInt(bits, 16) & DIGITAL_SIGNATURE) === 0)
@@ -106,7 +106,7 @@ function createStreamPair(): [Duplex, Duplex] {
     new Duplex({
       read() {},
       write(chunk, _, done) {
-        // OpenSSL must not be entered again from within its own write.
+        // OpenSSL must not be reentered from within its own write.
         process.nextTick(() => other().push(chunk));
         done();
       },

@@ -1,6 +1,6 @@
 /**
- * Makes the certificate that `concord-node setup` gives a cluster. All nodes share it. It is self-signed, cannot sign others, and never expires. Contains only as
- * much of X.509 (RFC 5280) as is needed to write this one.
+ * Creates the certificate that `concord-node setup` gives a cluster. All nodes share it. It is self-signed, cannot sign
+ * others, and never expires. This file implements only the part of X.509 (RFC 5280) that this certificate needs.
  */
 import { generateKeyPairSync, randomBytes, sign } from 'node:crypto';
 import type { PemFiles } from './credentials.js';
@@ -13,10 +13,10 @@ const BIT_STRING = 0x03;
 const INTEGER = 0x02;
 const CRITICAL = Buffer.from('0101ff', 'hex');
 
-/** Valid from 1970 and without an end (RFC 5280, 4.1.2.5), so that it works on machines with a wrong clock. */
+/** Valid from 1970 with no expiry (RFC 5280, 4.1.2.5), so that it works on machines with a wrong clock. */
 const NOT_BEFORE = '700101000000Z';
 const NOT_AFTER = '99991231235959Z';
-/** Encoded object identifiers. */
+/** DER-encoded object identifiers, in hexadecimal. */
 const ECDSA_WITH_SHA256 = '2a8648ce3d040302';
 const COMMON_NAME = '550403';
 const SUBJECT_ALT_NAME = '551d11';
@@ -26,21 +26,20 @@ const EXTENDED_KEY_USAGE = '551d25';
 const SERVER_AUTH = '2b06010505070301';
 const CLIENT_AUTH = '2b06010505070302';
 
-/** Makes a new key, and its certificate for this DNS name. */
 export function createSelfSigned(name: string): PemFiles {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = der(SEQUENCE, derObjectId(ECDSA_WITH_SHA256));
   const serial = randomBytes(16);
   // These bits keep the serial number positive and its length fixed.
   serial[0] = ((serial[0] ?? 0) & 0x3f) | 0x40;
-  // The subject is unique: of two certificates with the same subject in `ca`, OpenSSL finds only the first.
+  // The subject must be unique: of two certificates with the same subject in `ca`, OpenSSL finds only the first.
   const subject = der(
     SEQUENCE,
     der(SET, der(SEQUENCE, derObjectId(COMMON_NAME), derString(0x0c, `${name} ${serial.toString('hex', 0, 4)}`))),
   );
   const extensions = [
     der(SEQUENCE, derObjectId(BASIC_CONSTRAINTS), CRITICAL, der(OCTET_STRING, der(SEQUENCE))),
-    // digitalSignature.
+    // The only key usage is digitalSignature.
     der(SEQUENCE, derObjectId(KEY_USAGE), CRITICAL, der(OCTET_STRING, der(BIT_STRING, Buffer.from('0780', 'hex')))),
     der(
       SEQUENCE,
@@ -51,7 +50,7 @@ export function createSelfSigned(name: string): PemFiles {
   ];
   const content = der(
     SEQUENCE,
-    // Version 3.
+    // X.509 version 3, which is encoded as 2.
     der(0xa0, der(INTEGER, Buffer.from([2]))),
     der(INTEGER, serial),
     algorithm,
@@ -66,7 +65,7 @@ export function createSelfSigned(name: string): PemFiles {
   return { cert, key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(), ca: cert };
 }
 
-/** Encodes an ASN.1 value: tag, length, content. */
+/** Encodes an ASN.1 value in DER: tag, length, content. */
 export function der(tag: number, ...parts: Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;

@@ -1,4 +1,4 @@
-/** The queries of the Grafana dashboard, as Grafana would ask them. */
+/** Runs the queries of the Grafana dashboard against Prometheus, as Grafana would. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { projectRoot } from '../mutations/source.js';
@@ -9,10 +9,10 @@ interface Panel {
   readonly targets?: readonly { readonly expr: string }[];
 }
 
-/** What is empty while all is well. */
+/** Titles of the dashboard panels that have no data while the cluster is healthy. */
 const PANELS_ALLOWED_EMPTY = ['Peer connections lost', 'Failed deliveries', 'Age of the last backup'];
 
-/** Panels whose query is refused, or answered by nothing. */
+/** Returns one message for each dashboard query that Prometheus rejects or that unexpectedly matches no series. */
 export async function checkDashboardQueries(prometheus: Prometheus): Promise<string[]> {
   const { panels } = JSON.parse(readFileSync(join(projectRoot(), 'configs/grafana/concord.json'), 'utf8')) as {
     panels: Panel[];

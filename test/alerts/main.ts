@@ -1,6 +1,8 @@
 /**
- * Each fault of configs/drills lasts until Prometheus tells of it: the alerts that are meant for it fire, and no others. The queries of the dashboard are answered
- * too. Needs `prometheus` in PATH, and half an hour: `npm run alerts`, or `npm run alerts -- disk-full` for one.
+ * Tests the Prometheus alert rules. Injects each fault of configs/drills and checks that the expected alerts fire, and
+ * no others. Also checks that the dashboard's queries return data.
+ *
+ * Needs `prometheus` in PATH and takes half an hour: `npm run alerts`, or `npm run alerts -- disk-full` for one fault.
  */
 import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,7 +18,7 @@ import { checkDashboardQueries } from './dashboard.js';
 import { type ActiveAlerts, Prometheus } from './prometheus.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3', 'n4'];
-/** Whatever fires within a minute has fired by then: two scrapes and an evaluation come on top. */
+/** How long each fault lasts: enough for an alert with a one-minute delay, plus two scrapes and a rule evaluation. */
 const FAULT_DURATION_MS = 120_000;
 /** Alerts that no fault here causes: they depend on this machine's disk, or on backups. */
 const IGNORED_ALERTS = ['ConcordDiskSlow', 'ConcordDiskLow', 'ConcordBackupMissing'];
@@ -25,7 +27,7 @@ const READY_TIMEOUT_MS = 120_000;
 
 const print = (text: string) => void process.stdout.write(`${text}\n`);
 
-// By `exit`, so that what was started ends too.
+// Call `process.exit`, so that the exit handlers stop the child processes.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));
 
 const directory = mkdtempSync(join(tmpdir(), 'concord-alerts-'));
@@ -63,9 +65,9 @@ const NO_ALERTS: ActiveAlerts = { firing: [], pending: [] };
 
 interface FaultScenario {
   readonly drills: string;
-  /** Resolves with what mends it. */
+  /** Injects the fault. Resolves with a function that removes the fault. */
   readonly inject: () => Promise<() => unknown>;
-  /** Those that fire within two minutes, and those that wait for longer. */
+  /** The alerts that must be firing after two minutes, and the alerts that must still be pending then. */
   readonly expected: ActiveAlerts;
 }
 
@@ -146,7 +148,7 @@ try {
   print(`${problems.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${problems.join('\n  ')}`);
   hasPassed &&= problems.length === 0;
   for (const { drills, inject, expected } of FAULTS.filter(isSelected)) {
-    // One that still waits would go on counting.
+    // An alert still pending from the previous fault would keep its start time and fire too early.
     const hasNoAlerts = async () => formatAlerts(await prometheus.alerts(IGNORED_ALERTS)) === formatAlerts(NO_ALERTS);
     await until('no alert is firing or pending', hasNoAlerts, undefined, ALERTS_CLEAR_TIMEOUT_MS);
     const removeFault = await inject();
@@ -165,7 +167,7 @@ try {
 }
 process.exitCode = hasPassed ? 0 : 1;
 
-/** All of them, or those that the arguments name. */
+/** True if a command-line argument names the fault, or if there are no arguments. */
 function isSelected({ drills }: FaultScenario): boolean {
   const names = process.argv.slice(2);
   return names.length === 0 || names.some((name) => drills.includes(name));

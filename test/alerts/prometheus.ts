@@ -1,4 +1,4 @@
-/** A Prometheus of one's own, with the files of configs/prometheus. */
+/** Runs a private Prometheus server with the configuration and rules of configs/prometheus. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { stringify } from 'yaml';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { until } from '../integration/until.js';
 
-/** Names of alerts, each once. */
+/** The names of the firing and pending alerts, without duplicates. */
 export interface ActiveAlerts {
   readonly firing: readonly string[];
   readonly pending: readonly string[];
@@ -32,11 +32,11 @@ export class Prometheus implements AsyncDisposable {
     this.#child = spawn('prometheus', [...flags, `--web.listen-address=${address}`, '--log.level=warn'], {
       stdio: 'inherit',
     });
-    // It must not outlive this process.
+    // Prometheus must not outlive this process.
     process.once('exit', () => this.#child.kill());
   }
 
-  /** `folder` has its configuration and the rules. `nodes`: where each answers. */
+  /** `directory` contains the configuration and the alert rules. `nodes` maps each node ID to its HTTP address. */
   static async start(directory: string, nodes: ReadonlyMap<string, string>): Promise<Prometheus> {
     const [address = ''] = await findFreeAddresses(1);
     writeTargets(directory, nodes);
@@ -50,12 +50,12 @@ export class Prometheus implements AsyncDisposable {
     return prometheus;
   }
 
-  /** It finds out by itself. */
+  /** Rewrites the file of scrape targets, which Prometheus reloads automatically. */
   setTargets(nodes: ReadonlyMap<string, string>): void {
     writeTargets(this.#directory, nodes);
   }
 
-  /** All alerts except the named ones. */
+  /** Returns the firing and pending alerts, except those named in `ignored`. */
   async alerts(ignored: readonly string[]): Promise<ActiveAlerts> {
     const { alerts } = (await this.#callApi('alerts')) as { alerts: Alert[] };
     const namesInState = (state: Alert['state']) =>
@@ -65,7 +65,7 @@ export class Prometheus implements AsyncDisposable {
     return { firing: namesInState('firing'), pending: namesInState('pending') };
   }
 
-  /** How many series answer a query. @throws Error when it is refused */
+  /** Returns the number of series that match a query. @throws Error if Prometheus rejects the query */
   async countSeries(query: string): Promise<number> {
     const { result } = (await this.#callApi(`query?query=${encodeURIComponent(query)}`)) as { result: unknown[] };
     return result.length;

@@ -1,6 +1,6 @@
 /**
- * What certificates and users cost: `concord bench queue` on two clusters of this machine, one plain and one with both, again and again by turns, so that what
- * else the machine does befalls both.
+ * Measures the cost of TLS and authentication. Runs `concord bench queue` on two local clusters, one without and one
+ * with certificates and users. The runs alternate, so that other load on the machine affects both clusters equally.
  */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';

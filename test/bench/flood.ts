@@ -1,4 +1,7 @@
-/** A program that floods a cluster with enqueues until its input ends. Arguments: how many at a time, the bytes of each, and addresses; its secret is CONCORD_SECRET. */
+/**
+ * Floods a cluster with enqueues until standard input closes. Arguments: the number of enqueues in flight, the body
+ * size in bytes, and the node addresses. Reads its secret from CONCORD_SECRET.
+ */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';

@@ -1,6 +1,7 @@
 /**
- * What becomes dearer for a job whose queue keeps events, has a rate or has groups, and that it costs other queues nothing. Only the state machine of a shard,
- * in processor time: each job is produced, given to a worker and acknowledged, all queues by turns.
+ * Measures the CPU cost per job of event retention, rate limits and message groups, and shows that other queues do not
+ * pay for these features. Runs only a shard's state machine: each job is produced, delivered to a worker and
+ * acknowledged. The queue configurations are interleaved.
  */
 import { encode } from '../../protocol/codec.js';
 import { ANN, createQueueShard, PRODUCER } from '../unit/work-shard.js';
@@ -17,7 +18,7 @@ const NEW_MESSAGES = Array.from(
 
 type TestShard = ReturnType<typeof createQueueShard>;
 
-/** Of each kind of queue: what is set for it, and how its jobs are produced and acknowledged. */
+/** For each queue configuration, a function that applies its settings and then produces and acknowledges the jobs. */
 const SCENARIOS: Record<string, (jobs: TestShard) => void> = {
   plain: (jobs) => runJobs(jobs),
   'plain, while another queue retains events': (jobs) => {
@@ -57,7 +58,7 @@ const cpuTimes = new Map<string, number[]>(Object.keys(SCENARIOS).map((scenario)
 for (let round = 0; round < ROUNDS; round++)
   for (const [scenario, run] of Object.entries(SCENARIOS)) {
     const jobs = createQueueShard();
-    // Whatever else the machine does: that is not in it.
+    // Measure CPU time, which excludes other load on the machine.
     const cpuBefore = process.cpuUsage();
     run(jobs);
     const { user, system } = process.cpuUsage(cpuBefore);

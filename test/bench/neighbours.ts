@@ -1,4 +1,7 @@
-/** What one user costs another: the time of single enqueues, alone and beside clients that flood the nodes, say nothing, or do not read. */
+/**
+ * Noisy-neighbour benchmark: measures the latency of single enqueues on an idle cluster, and while other clients flood
+ * the nodes or hold idle connections open.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import net from 'node:net';
@@ -9,7 +12,7 @@ import { CertifiedCluster } from '../integration/certified-cluster.js';
 
 const SECONDS = 6;
 const FLOOD_IN_FLIGHT = 800;
-/** The flooding program, and the nodes. */
+/** The number of processes that a flood keeps busy: the flooding client and the three nodes. */
 const BUSY_PROCESSES = 4;
 const FLOOD_SCRIPT = fileURLToPath(new URL('./flood.js', import.meta.url));
 
@@ -18,13 +21,13 @@ const { cluster } = tlsCluster;
 const measuredClient = await cluster.client({ secret: await tlsCluster.user('calm', 'write all') });
 const flooderSecret = await tlsCluster.user('rude', 'write all');
 
-/** A queue of the calm one that has the same leader as the other's: there he would wait for longest. */
+/** A queue for the measured user with the same leader as the flooded queue, which is the worst case for latency. */
 const queueName = Array.from({ length: 500 }, (_, i) => `calm-${i}`).find(
   (queue) =>
     measuredClient.leaderOf(measuredClient.groupOf(queue)) === measuredClient.leaderOf(measuredClient.groupOf('rude')),
 );
 
-/** Milliseconds that half of the calls took at most, and 99 of 100. */
+/** Enqueues one message at a time, and returns the p50 and p99 latency in ms. */
 async function measureLatency(): Promise<{ p50: number; p99: number }> {
   const latencies: number[] = [];
   const end = performance.now() + SECONDS * 1000;
@@ -39,7 +42,7 @@ async function measureLatency(): Promise<{ p50: number; p99: number }> {
   return { p50: percentile(0.5), p99: percentile(0.99) };
 }
 
-/** Floods from a process of its own, or the calm one would wait for itself. */
+/** Floods from a child process, so that the flood does not delay the measured client's event loop. */
 async function startFlood(bytes: number): Promise<() => Promise<void>> {
   const args = [FLOOD_SCRIPT, `${FLOOD_IN_FLIGHT}`, `${bytes}`, ...cluster.addresses];
   const env = { ...process.env, CONCORD_SECRET: flooderSecret };
@@ -52,7 +55,9 @@ async function startFlood(bytes: number): Promise<() => Promise<void>> {
   };
 }
 
-/** As many programs as a flood keeps busy, which only compute: what a call beside them takes, it takes for want of processors. */
+/**
+ * Starts as many CPU-bound processes as a flood keeps busy, to show how much latency is due to CPU contention alone.
+ */
 async function startCpuLoad(): Promise<() => Promise<void>> {
   const children = Array.from({ length: BUSY_PROCESSES }, () =>
     spawn(process.execPath, ['-e', 'for (;;);'], { stdio: 'ignore' }),

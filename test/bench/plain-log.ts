@@ -1,7 +1,9 @@
 /**
- * What enqueues are to be held against: the same bytes through three processes that know neither elections nor queues. The first one writes what clients
- * send to its log, and passes it on to the others, which do the same. It answers once two of the three have synced it.
- * `node dist/test/bench/plain-log.js 1 64 512`: writes under way at once.
+ * Baseline for enqueue benchmarks: replicates the same bytes through three processes that have no elections or queues.
+ * The first process writes client requests to its log and forwards them to the other two, which also write them. It
+ * responds once two of the three have synced a write.
+ *
+ * Usage: `node dist/test/bench/plain-log.js 1 64 512`. Each argument is a number of writes in flight.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -14,7 +16,7 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
-/** An enqueue of 256 bytes, and its answer. */
+/** The sizes on the wire of an enqueue with a 256-byte body, and of its response. */
 const WRITE_BYTES = 300;
 const RESPONSE_BYTES = 40;
 const LOG_BYTES = 64 << 20;
@@ -22,10 +24,10 @@ const CONNECTIONS = 8;
 const WARM_UP_MS = 2000;
 const MEASURED_MS = 5000;
 
-/** Calls `came` with all whole pieces of that size, whenever some have come. */
+/** Splits a socket's data into records of `size` bytes, and calls `onRecords` with each batch of complete records. */
 function readRecords(socket: Socket, size: number, onRecords: (bytes: Buffer, count: number) => void): void {
   let rest: Buffer = Buffer.alloc(0);
-  // A client leaves while it is still owed answers.
+  // A client can disconnect while responses are pending.
   socket.on('error', () => {});
   socket.setNoDelay(true).on('data', (chunk: Buffer) => {
     const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
@@ -35,7 +37,7 @@ function readRecords(socket: Socket, size: number, onRecords: (bytes: Buffer, co
   });
 }
 
-/** A log that is written again and again: one write at a time, and all that came meanwhile in the next. */
+/** A circular log file with group commit: data that arrives during one disk write goes into the next write. */
 class PlainLog {
   readonly #file: FileHandle;
   readonly #onSynced: (count: number) => void;
@@ -63,11 +65,11 @@ class PlainLog {
   }
 }
 
-/** One of the three. */
+/** Runs one of the three replicas. `ports` are the ports of the replicas to forward writes to. */
 async function serve(path: string, ports: readonly number[]): Promise<void> {
   const file = await open(path, constants.O_RDWR | constants.O_CREAT | constants.O_DSYNC);
   await file.write(Buffer.alloc(LOG_BYTES));
-  /** Writes that each process has synced, and whose they were. */
+  /** The number of writes that each replica has synced. Index 0 is this replica. */
   const synced = [0, ...ports.map(() => 0)];
   const pendingRequests: { readonly socket: Socket; count: number }[] = [];
   let acknowledged = 0;
@@ -98,7 +100,7 @@ async function serve(path: string, ports: readonly number[]): Promise<void> {
   const server = createServer((socket) =>
     readRecords(socket, WRITE_BYTES, (bytes, count) => {
       pendingRequests.push({ socket, count });
-      // What comes at once goes on together.
+      // Forward all writes that arrive in one event loop iteration as one batch.
       if (batch.push(bytes) === 1) setImmediate(forwardBatch);
     }),
   );
@@ -111,7 +113,7 @@ async function startReplica(path: string, ports: readonly number[]): Promise<{ c
   return { child, port };
 }
 
-/** Keeps so many writes under way, and tells how many were answered a second, and their median time. */
+/** Keeps `inFlight` writes in flight, and returns a report line with the throughput and the median latency. */
 async function runLoad(port: number, inFlight: number): Promise<string> {
   const latencies: number[] = [];
   let isMeasuring = false;

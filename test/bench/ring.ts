@@ -1,6 +1,7 @@
 /**
- * How evenly the shards spread 10,000 queues over a cluster, and what moves when nodes come and go. Beside it hashring, which looks each name
- * up on a ring of its own, with as many points a node. `npm run ring`.
+ * Measures how evenly the shards spread 10,000 queues over a cluster, and how much data moves when nodes join or leave.
+ * For comparison, the `hashring` package looks up each name on its own ring, with the same number of points per node.
+ * Run with `npm run ring`.
  */
 import HashRing from 'hashring';
 import { planPlacements, type ShardPlacement } from '../../node/shards/plan.js';
@@ -9,14 +10,14 @@ import { SHARDS_DEFAULT, shardOf } from '../../protocol/shards.js';
 const QUEUE_NAMES = Array.from({ length: 10_000 }, (_, i) => `queue-${i + 1}`);
 const REPLICA_COUNT = 3;
 
-/** The nodes of a name, the one that leads first. */
+/** Returns the nodes that store a queue, leader first. */
 type ReplicaLookup = (name: string) => readonly string[];
 
 function nodeIds(size: number): string[] {
   return Array.from({ length: size }, (_, i) => `n${i + 1}`);
 }
 
-/** The plan after a first start, when every node holds every shard. */
+/** Plans the placement after bootstrap, starting from a state in which every node has every shard. */
 function planInitialPlacements(shards: number, nodes: readonly string[]): ShardPlacement[] {
   const everywhere = Array.from({ length: shards }, () => ({ replicas: nodes, leader: null }));
   return planPlacements(everywhere, nodes, REPLICA_COUNT);
@@ -28,19 +29,19 @@ function lookupByShard(placements: readonly ShardPlacement[]): ReplicaLookup {
 }
 
 function lookupByHashRing(nodes: readonly string[]): ReplicaLookup {
-  // It puts four points on the ring for each of these, as libketama does.
+  // `hashring` puts four points on the ring for each virtual node, as libketama does.
   const ring = new HashRing(nodes, 'md5', { 'vnode count': 64 });
   return (name) => ring.range(name, REPLICA_COUNT);
 }
 
-/** The least, the mean and the most that a node has, when `owners` names it once for each. */
+/** Formats the minimum, mean and maximum number of times that a node occurs in `owners`. */
 function formatDistribution(nodes: readonly string[], owners: readonly string[]): string {
   const counts = nodes.map((node) => owners.filter((owner) => owner === node).length);
   const stats = [Math.min(...counts), Math.round(owners.length / nodes.length), Math.max(...counts)];
   return stats.map((value) => String(value).padStart(6)).join('');
 }
 
-/** Of the copies of all names, those on a node that did not have one before. */
+/** Formats the percentage of all queue replicas that are on a node which did not have that queue before. */
 function formatMovedShare(before: ReplicaLookup, after: ReplicaLookup): string {
   const copies = QUEUE_NAMES.flatMap((name) => after(name).map((node) => before(name).includes(node)));
   return formatPercent(copies.filter((stayed) => !stayed).length / copies.length);
@@ -75,7 +76,7 @@ function printDistribution(size: number): void {
   print('         hashring', ...queueColumns(lookupByHashRing(nodes)));
 }
 
-/** Prints what moves when a cluster grows or shrinks to `size`, and returns the shards as they are then. */
+/** Prints what moves when a cluster grows or shrinks to `size` nodes, and returns the new placements. */
 function printChange(before: readonly ShardPlacement[], from: number, size: number): ShardPlacement[] {
   const after = planPlacements(before, nodeIds(size), REPLICA_COUNT);
   const isNew = (shard: number) => (node: string) => !before[shard]?.replicas.includes(node);
@@ -92,7 +93,7 @@ function printChange(before: readonly ShardPlacement[], from: number, size: numb
   return after;
 }
 
-/** The median time of a plan for as many shards as there can be, in ms. */
+/** Returns the median time to plan the maximum number of shards, in ms. */
 function measurePlanningTime(): number {
   const times = Array.from({ length: 201 }, () => {
     const start = performance.now();

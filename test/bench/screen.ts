@@ -1,6 +1,6 @@
 /**
- * What the screen costs and how fast it answers keys, at rest and while 64 workers load its cluster: processor time of the terminal's process,
- * milliseconds from a key to its letter on the screen, and frames that were torn. `node dist/test/bench/screen.js [seconds]`
+ * Measures the TUI's CPU time, input latency and torn frames, both idle and while 64 workers load its cluster. Usage:
+ * `node dist/test/bench/screen.js [seconds]`
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -13,13 +13,13 @@ const SECONDS = Number(process.argv[2] ?? 10);
 const WORKERS = 64;
 const KEY_PRESSES = 100;
 const SCREEN_SAMPLES = 300;
-/** Processor time that a process has used, ms. */
+/** Returns the CPU time that a process has used, in ms. */
 function cpuTimeOf(pid: number): number {
   const { user_us, system_us } = readProcessCpu(pid) ?? { user_us: 0, system_us: 0 };
   return (user_us + system_us) / 1000;
 }
 
-/** The share of one core that the terminal takes, percent, and the frames that it paints a second. */
+/** Measures the TUI's CPU usage, as a percentage of one core, and the frames that it paints per second. */
 async function measureCpuAndFrames(terminal: PseudoTerminal): Promise<{ processor_percent: number; frames_s: number }> {
   const [before, frames, startedAt] = [cpuTimeOf(terminal.pid), terminal.frameCount, performance.now()];
   await sleep(SECONDS * 1000);
@@ -31,7 +31,7 @@ async function measureCpuAndFrames(terminal: PseudoTerminal): Promise<{ processo
   };
 }
 
-/** From each key to its letter on the screen, ms: the median and the slowest tenth. */
+/** Measures the p50 and p90 latency from a key press until its character is on the screen, in ms. */
 async function measureInputLatency(terminal: PseudoTerminal): Promise<{ p50: number; p90: number }> {
   const latencies: number[] = [];
   for (let i = 0; i < KEY_PRESSES; i++) {
@@ -47,7 +47,7 @@ async function measureInputLatency(terminal: PseudoTerminal): Promise<{ p50: num
   return { p50: Math.round(latencies[KEY_PRESSES / 2] ?? 0), p90: Math.round(latencies[KEY_PRESSES * 0.9] ?? 0) };
 }
 
-/** Rows that are not whole, in many looks at the screen. */
+/** Samples the screen repeatedly, and counts the samples that have an incomplete row. */
 async function countTornFrames(terminal: PseudoTerminal): Promise<number> {
   let count = 0;
   for (let i = 0; i < SCREEN_SAMPLES; i++) {
@@ -59,7 +59,7 @@ async function countTornFrames(terminal: PseudoTerminal): Promise<number> {
   return count;
 }
 
-/** Messages that come and go in 16 queues, locks that are waited for, keys that are written: every panel has something new all the time. */
+/** Keeps every TUI panel changing with traffic on 16 queues, contended locks and keys. Returns a stop function. */
 function startLoad(client: Cluster): () => Promise<void> {
   let isStopped = false;
   const runWorker = async (i: number) => {
@@ -83,7 +83,7 @@ try {
   terminal.sendKeys('nodes\r');
   await terminal.waitForText('127.0.0.1:');
   const nodes = [...new Set(terminal.text().match(/127\.0\.0\.1:\d+/g) ?? [])];
-  // Leaders are spread over the nodes first.
+  // Wait until the leaders are balanced across the nodes.
   await sleep(10_000);
   const rest = { ...(await measureCpuAndFrames(terminal)), echo_ms: await measureInputLatency(terminal) };
   const client = await connect({ nodes });

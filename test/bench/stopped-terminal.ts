@@ -1,4 +1,7 @@
-/** Stops a terminal under load for 30 s, or as many as the first argument says, and prints what the cluster did meanwhile. */
+/**
+ * Suspends the TUI process of a cluster under load, and prints the cluster's throughput with the TUI running and
+ * suspended. The first argument is the length of the suspension in seconds (default: 30).
+ */
 import { measureStoppedTui, median } from '../integration/stopped-terminal.js';
 
 const seconds = Number(process.argv[2] ?? 30);

@@ -1,6 +1,8 @@
 /**
- * What `concord bench file` is to be held against: bytes that go from a client to one process and from there to two others, over plain sockets. Each
- * hashes them, writes them to a file, syncs that once, and answers. `npm run stream -- 268435456 10000`: bytes of a large file, and how many small ones.
+ * Baseline for `concord bench file`: a client streams bytes over plain sockets to one process, which forwards them to
+ * two others. Each process hashes the bytes, writes them to a file, syncs the file once, and responds.
+ *
+ * Usage: `npm run stream -- 268435456 10000`, with the size of one large file in bytes and the number of small files.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
@@ -15,15 +17,15 @@ const HEADER_BYTES = 8;
 const HASH_BYTES = 32;
 const SMALL_FILE_BYTES = 4096;
 const WRITE_BYTES = 1 << 16;
-/** Connections, with a file under way on each. */
+/** The maximum number of client connections. Each has one file in flight. */
 const CONNECTIONS_MAX = 64;
 
-/** Sends what has room, and waits until there is more. */
+/** Writes to a socket, and waits for it to drain if its buffer is full. */
 async function send(socket: Socket, bytes: Buffer): Promise<void> {
   if (!socket.write(bytes)) await once(socket, 'drain');
 }
 
-/** Answers, one after the other. */
+/** Yields the responses that arrive on a socket. Each response is the hash of one file. */
 async function* readHashes(socket: Socket): AsyncGenerator<Buffer, void> {
   let rest = Buffer.alloc(0);
   for await (const chunk of socket) {
@@ -38,7 +40,7 @@ async function dial(port: number): Promise<{ socket: Socket; responses: AsyncGen
   return { socket, responses: readHashes(socket) };
 }
 
-/** Takes files from one connection, each behind its length, and passes them on. */
+/** Receives length-prefixed files from one connection, stores them, and forwards them to the replicas at `ports`. */
 async function receiveFiles(socket: Socket, directory: string, ports: readonly number[]): Promise<void> {
   const followers = await Promise.all(ports.map(dial));
   const name = join(directory, `${process.pid}-${randomBytes(6).toString('hex')}`);
@@ -66,7 +68,7 @@ async function receiveFiles(socket: Socket, directory: string, ports: readonly n
       if (remaining > 0) continue;
       const written = file;
       const digest = hash.digest();
-      // What is behind it may be on its way already.
+      // The data after this file may already have been forwarded.
       await Promise.all([
         written.datasync().then(() => written.close()),
         ...followers.map(({ responses }) => responses.next()),
@@ -81,7 +83,7 @@ async function receiveFiles(socket: Socket, directory: string, ports: readonly n
   for (const { socket } of followers) socket.end();
 }
 
-/** One of the three: told where its files go and whom to pass them on to, it tells its port. */
+/** Runs one of the three replicas. Gets its directory and downstream ports over IPC, and replies with its own port. */
 async function serve(): Promise<void> {
   const [{ folder: directory, ports }] = (await once(process, 'message')) as [{ folder: string; ports: number[] }];
   const server = createServer({ noDelay: true }, (socket) => {
@@ -103,7 +105,7 @@ async function startReplica(
   return { child, port };
 }
 
-/** Puts so many files of that size, each when the one before it on its connection is answered. Resolves with the time, ms. */
+/** Uploads `files` files of `size` bytes, one at a time on each connection. Resolves with the elapsed time in ms. */
 async function uploadFiles(port: number, files: number, size: number): Promise<number> {
   const payload = randomBytes(Math.min(size, WRITE_BYTES));
   const connections = await Promise.all(Array.from({ length: Math.min(files, CONNECTIONS_MAX) }, () => dial(port)));

@@ -1,16 +1,19 @@
-/** Sends a command with each of its numbers at each boundary. Random sequences alone miss most of these cases. */
+/**
+ * Sends a command with each numeric field of its argument at each boundary value. Random sequences alone miss most of
+ * these cases.
+ */
 import type { Field } from '../../protocol/fields.js';
 import type { DeclaredOperation } from '../../protocol/operations.js';
 import type { ReplicaPair } from './pair.js';
 import { shapeOf } from './values.js';
 import type { DifferentialWorkload } from './workload.js';
 
-/** The indexes that lead to a number in an argument. Of a list, the first item is used. */
+/** The indexes that lead to a number in a nested argument. In a list, the path uses the first item. */
 type FieldPath = readonly number[];
 
-/** Searches for an accepted request, with random steps before each. */
+/** Maximum number of searches for an accepted request per boundary value. A random step precedes each search. */
 const SEARCHES_MAX = 5;
-/** Longer than all ordinary durations, so that what a command has scheduled takes effect. */
+/** A clock advance longer than all ordinary durations, so that anything a command has scheduled takes effect. */
 const SETTLE_MS = 7_200_000;
 
 export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, workload: DifferentialWorkload): void {
@@ -29,7 +32,9 @@ export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, w
   pair.compare();
 }
 
-/** The maximum of the wire type, and the lowest value above the declared range. */
+/**
+ * Yields each integer field's boundary values: its wire type's maximum, and the first value above its declared range.
+ */
 function* boundariesOf(field: Field<unknown>, path: FieldPath): Generator<readonly [FieldPath, number]> {
   const shape = shapeOf(field);
   if (shape.kind === 'orNull') yield* boundariesOf(shape.field, path);
@@ -41,7 +46,7 @@ function* boundariesOf(field: Field<unknown>, path: FieldPath): Generator<readon
   if (field.bound?.kind === 'range' && field.bound.max < shape.max) yield [path, field.bound.max + 1];
 }
 
-/** Returns the argument unchanged if it has no such path, because a list is empty or a part is null. */
+/** Replaces the number at a path. Returns the argument unchanged if an empty list or a null interrupts the path. */
 function replaceAt(argument: unknown, [index, ...rest]: FieldPath, value: number): unknown {
   if (index === undefined) return value;
   if (!Array.isArray(argument) || index >= argument.length) return argument;

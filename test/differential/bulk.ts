@@ -1,6 +1,6 @@
 /**
- * Bulk mode: repeats one command until the state is too large for one response, then asks every operation that returns
- * a list for as much as possible. Which parts of the argument can be unique or large is found by trial.
+ * Bulk mode: repeats one command until the state is too large for one response, then requests as much as possible from
+ * every operation that returns a list. Finds by trial which parts of the argument can be unique or large.
  */
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import { type Field, tuple } from '../../protocol/fields.js';
@@ -12,22 +12,25 @@ import type { ReplicaPair } from './pair.js';
 import { shapeOf } from './values.js';
 import type { DifferentialWorkload } from './workload.js';
 
-/** The limit that the state is to exceed: the rows of a response, the bytes of a frame, or the items of the codec. */
+/** The limit that a bulk run tries to exceed: rows per response, bytes per frame, or items per encoded value. */
 export type TargetLimit = 'rows' | 'bytes' | 'items';
 
-/** How a part of the argument is changed. A text is made unique and padded with `filler`; a list or body is filled. */
+/** A change to one part of an argument. A string is made unique and padded with `filler`; a list or body is filled. */
 interface Variation {
   readonly filler: string;
 }
-/** Variations by the path of the part. All items of a list have the same path. */
+/** Maps the path of an argument part to its variation. All items of a list have the same path. */
 type VariationPlan = ReadonlyMap<string, Variation>;
 
-/** Most responses have at most 1,000 rows. The item limit is exceeded by rows of four values. */
+/**
+ * Repetitions needed to exceed each limit. Most responses have at most 1,000 rows; rows of four values exceed the item
+ * limit.
+ */
 const REPEATS: Readonly<Record<TargetLimit, number>> = { rows: 1100, bytes: 1100, items: LIMITS.items_max / 5 + 100 };
 const BYTES_MAX = 1.25 * LIMITS.frame_bytes_max;
 const BODY_BYTES = 3000;
 const LIST_ITEMS = 64;
-/** Attempts to find a request that grows the state: for a command that is declared to take space, and for others. */
+/** Attempts to find a request that grows the state, for commands that are declared to use storage and for others. */
 const SEARCH_ROUNDS = { grows: 120, other: 4 };
 const TRIAL_REPEATS = 8;
 const PROBES_PER_OPERATION = 20;
@@ -65,7 +68,9 @@ export class BulkLoader {
     return undefined;
   }
 
-  /** Sends extreme requests to all operations that return lists. Reads come first, since commands shrink the state. */
+  /**
+   * Sends extreme requests to all operations that return lists. Reads go first, because commands can shrink the state.
+   */
   probe(operations: readonly DeclaredOperation[], filled: ClientRequest): void {
     const { clients, values } = this.#workload;
     const recipe = this.#workload.generatorOptions({ ...filled, result: null });
@@ -80,7 +85,7 @@ export class BulkLoader {
       }
   }
 
-  /** Adds one variation after the other, and keeps those with which the command is still accepted. */
+  /** Tries the argument variations one at a time, and keeps each one with which the command is still accepted. */
   #planVariations(request: ClientRequest): VariationPlan {
     let plan: VariationPlan = new Map();
     const isLarge = this.#targetLimit === 'bytes';
@@ -96,7 +101,7 @@ export class BulkLoader {
     return plan;
   }
 
-  /** Returns how many repetitions were accepted before the first refusal. */
+  /** Repeats a request up to `times` times. Returns how many repetitions were accepted before the first rejection. */
   #repeat(request: ClientRequest, plan: VariationPlan, times: number): number {
     const field = fieldOf(request);
     for (let done = 0; done < times; done++) {
@@ -125,12 +130,12 @@ export class BulkLoader {
   }
 }
 
-/** True if the command is declared to take space, at least with some arguments. */
+/** True if the command is declared to use storage, at least with some arguments. */
 export function canGrow({ operation }: DeclaredOperation): boolean {
   return operation.grows(Buffer.alloc(0));
 }
 
-/** The name and the argument of a request as one field. */
+/** Returns one tuple field that describes both the name and the argument of a request. */
 function fieldOf({ declared }: ClientRequest): Field<unknown> {
   return tuple(ENVELOPE_FIELDS.name, declared.operation.argument);
 }

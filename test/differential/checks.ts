@@ -1,4 +1,4 @@
-/** The properties that every response and every pair of replicas must have. Each check throws if it fails. */
+/** Invariants of every response and every pair of replicas. Each check throws if its invariant is violated. */
 
 import { inspect, isDeepStrictEqual } from 'node:util';
 import type { GroupMachine } from '../../node/services/group-machine.js';
@@ -9,10 +9,10 @@ import { LIMITS } from '../../protocol/limits.js';
 import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/operations.js';
 import type { Row } from './store.js';
 
-/** An upper bound of the bytes that a reply message has besides its result. */
+/** An upper bound on the size of a reply message excluding its result, in bytes. */
 const REPLY_HEADER_BYTES = 64;
 
-/** A value as one short line. */
+/** Formats a value as one short line. */
 export function formatValue(value: unknown): string {
   const options = { depth: 6, breakLength: Number.POSITIVE_INFINITY, compact: true, maxArrayLength: 8 };
   return inspect(value, { ...options, maxStringLength: 40 })
@@ -20,7 +20,7 @@ export function formatValue(value: unknown): string {
     .slice(0, 600);
 }
 
-/** An outcome as one short line. */
+/** Formats a command's outcome as one short line. */
 export function formatOutcome(outcome: Outcome | undefined): string {
   if (outcome?.form !== 'result') return outcome?.form === 'refusal' ? outcome.code : (outcome?.form ?? '');
   return formatBytes(outcome.bytes);
@@ -54,7 +54,7 @@ export function checkRowsEqual(replayed: readonly Row[], rebuilt: readonly Row[]
   }
 }
 
-/** What a node reads from a machine to decide which entries to propose, and for its metrics. */
+/** Collects the derived state that a node reads from a state machine for its metrics and to decide what to propose. */
 export function derivedStateOf(machine: GroupMachine): unknown {
   return {
     sessions: [...machine.sessions()],
@@ -66,7 +66,7 @@ export function derivedStateOf(machine: GroupMachine): unknown {
   };
 }
 
-/** Checks that a client can receive an outcome. Returns the decoded result, or undefined if it is not a result. */
+/** Checks that an outcome can be sent to a client. Returns the decoded result, or undefined if there is no result. */
 export function checkDeliverable(name: string, outcome: Outcome): unknown {
   if (outcome.form === 'pending') return undefined;
   const bytes = outcome.form === 'result' ? outcome.bytes : encode([outcome.code, outcome.message, outcome.details]);

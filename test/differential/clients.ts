@@ -1,4 +1,4 @@
-/** The sessions of a run. They number their commands, check each response, and remember the requests that succeeded. */
+/** The client sessions of a run. They number their commands, check each response, and report successful requests. */
 import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
@@ -16,7 +16,7 @@ export interface ClientRequest {
   readonly session: number;
   readonly name: string;
   readonly argument: unknown;
-  /** A fenced read goes through the log. */
+  /** The lock name and fencing token, if any. A fenced read goes through the Raft log. */
   readonly fence?: string;
 }
 
@@ -27,12 +27,12 @@ export interface Exchange extends ClientRequest {
 
 export interface ClientSession {
   readonly id: number;
-  /** The highest lane number that was consumed. */
+  /** The highest sequence number that the state machine has consumed. */
   lastSequence: number;
   confirmed: number;
-  /** The commands that can still be retried or settled, by lane number. */
+  /** The commands that can still be retried or completed, by sequence number. */
   readonly sent: Map<number, ClientRequest>;
-  /** Lane numbers of commands that waited, and whose outcome has arrived but is not confirmed. */
+  /** Sequence numbers of blocking commands whose outcome has arrived but is not yet confirmed. */
   readonly settled: number[];
 }
 
@@ -43,11 +43,11 @@ export function declarationOf(name: OperationName): DeclaredOperation {
 export class SimulatedClients {
   /** The open sessions. */
   readonly sessions: ClientSession[] = [];
-  /** The session that was last lent something. Its end is likely to affect other sessions. */
+  /** The last session to get an unconfirmed delivery. Ending that session is likely to affect other sessions. */
   lastRecipient = 0;
   readonly #pair: ReplicaPair;
   readonly #onSuccess: (exchange: Exchange) => void;
-  /** In a shard: the index of `c`, from which sessions get their ids. */
+  /** When testing a shard, the simulated log index of the coordination group, from which session IDs are taken. */
   #coordinationIndex = 0;
 
   constructor(pair: ReplicaPair, onSuccess: (exchange: Exchange) => void) {
@@ -55,12 +55,12 @@ export class SimulatedClients {
     this.#onSuccess = onSuccess;
   }
 
-  /** An index of `c` that is above the ids of all sessions. */
+  /** A log index of the coordination group that is higher than all session IDs. */
   get horizon(): number {
     return this.#coordinationIndex + 1;
   }
 
-  /** Opens a session with ordinary arguments. */
+  /** Opens a session with typical arguments. */
   open(): void {
     if (this.#pair.group !== COORDINATION_GROUP) this.#add(++this.#coordinationIndex);
     else this.send({ declared: declarationOf('session.open'), session: 0, name: '', argument: ['client', 10_000] });
@@ -71,8 +71,8 @@ export class SimulatedClients {
   }
 
   /**
-   * Sends a request, by default with the session's next lane number. `confirms`: the request confirms all earlier
-   * responses. Returns undefined if the request is too large to be sent.
+   * Sends a request, by default with the session's next sequence number. If `confirms` is true, the request confirms
+   * all earlier responses. Returns undefined if the request is too large to send.
    */
   send(request: ClientRequest, confirms = true, lane?: number): Outcome | undefined {
     const { declared, name, argument, fence = '' } = request;
@@ -116,12 +116,12 @@ export class SimulatedClients {
     return applied.outcome;
   }
 
-  /** Applies an entry that no client sends. */
+  /** Applies a log entry that comes from the leader instead of a client. */
   propose(entry: Buffer, describe: () => string): void {
     this.#dispatch(this.#pair.apply(entry, describe));
   }
 
-  /** Stops using sessions. */
+  /** Removes sessions from the list of open sessions. */
   forget(ids: readonly number[]): void {
     for (const id of ids) {
       const index = this.sessions.findIndex((session) => session.id === id);
@@ -158,7 +158,7 @@ export class SimulatedClients {
     try {
       checkDeclaredResult(declared, result);
     } catch (error) {
-      // An entry before the switch keeps the result that 0.2.0 gave it, even if that was out of range.
+      // An entry from before the switch to version 4 rules keeps its 0.2.0 result, even if that is out of range.
       if (isLogged && this.#pair.version < RULES_V4) return;
       throw error;
     }
@@ -166,7 +166,7 @@ export class SimulatedClients {
   }
 }
 
-/** The body of a request, or undefined if no client could send the argument. */
+/** Returns the encoded request body, or undefined if the argument is too large or cannot be encoded. */
 function encodeArgument(argument: unknown): Buffer | undefined {
   try {
     const body = encode(argument);

@@ -2,10 +2,10 @@ import { expect } from 'chai';
 import { canGrow } from './bulk.js';
 import { ALL_OPERATIONS, COMMANDS, DifferentialFailure, focusOf, runBoundaries, runBulk, runSequence } from './run.js';
 
-/** Each round has one seed that focuses on each command. After the first round only seeds for missing operations run. */
+/** Each round has one seed for each command. Later rounds run only the seeds for operations that have not succeeded. */
 const ROUNDS_MAX = 30;
 
-/** Adds the trace to the message of a finding. */
+/** Calls `run`. If it throws a `DifferentialFailure`, rethrows the failure with its trace in the message. */
 function withTrace<T>(run: () => T): T {
   try {
     return run();
@@ -17,7 +17,8 @@ function withTrace<T>(run: () => T): T {
 describe('a replica that is rebuilt from its stored rows', function () {
   this.timeout(300_000);
 
-  // Rejected values throw by the thousand, and mapping their stacks is slow. The command in a finding shows its stack.
+  // Rejected values throw thousands of errors, and source-mapping their stacks is slow. To see the stack of a failure,
+  // run the command in its message.
   const { stackTraceLimit } = Error;
   before(() => {
     Error.stackTraceLimit = 0;
@@ -42,7 +43,8 @@ describe('a replica that is rebuilt from its stored rows', function () {
   });
 
   it('matches a replica that only replays the log, and keeps responses within limits, if the state exceeds one response', () => {
-    // The row limit for all commands, and the byte limit for those that store data. Long runs do the other cases.
+    // Test the row limit for all commands, and the byte limit for those that store data. `npm run differential` covers
+    // the other cases.
     for (let seed = 0; seed < 2 * COMMANDS.length; seed++)
       if (seed < COMMANDS.length || canGrow(focusOf(seed))) withTrace(() => runBulk(seed));
   });

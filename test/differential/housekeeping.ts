@@ -1,4 +1,4 @@
-/** Generates the entries that leaders propose by themselves. */
+/** Generates the log entries that a leader proposes without a client request. */
 
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import {
@@ -25,7 +25,7 @@ import type { ReplicaPair } from './pair.js';
 
 export const NODES = ['n1', 'n2', 'n3'] as const;
 
-/** The wall clock at cluster time 0, ms since 1970. */
+/** The wall-clock time at cluster time 0, in ms since 1970. */
 const EPOCH_MS = 1_800_000_000_000;
 const CLOCK_STEPS_MS = [0, 0, 0, 1, -1, 1000, -1000, 50_000, -50_000, 86_400_000, -7_200_000, 10 ** 12];
 
@@ -33,10 +33,10 @@ export class HousekeepingGenerator {
   readonly #random: RandomChoices;
   readonly #pair: ReplicaPair;
   readonly #clients: SimulatedClients;
-  /** The wall clock minus the cluster time, ms. */
+  /** Wall-clock time minus cluster time, in ms. */
   #wallClockOffset = EPOCH_MS;
 
-  /** The type makes the compiler demand a generator for each new kind of entry. */
+  /** One generator for each kind of entry. The `Record` type causes a compile error if a new kind has no generator. */
   readonly generators: Readonly<Record<InternalEntry['kind'], () => Buffer>> = {
     tick: () => encodeTickEntry(),
     digest: encodeDigestEntry,
@@ -123,7 +123,7 @@ export class HousekeepingGenerator {
     return this.#wallClockOffset + this.#pair.time;
   }
 
-  /** Mostly one open session. Sometimes several, or ended ones that a service still waits for. */
+  /** Usually picks one open session. Sometimes picks several, including ended sessions that a service still tracks. */
   #pickSessions(): number[] {
     const open = this.#clients.sessions.map(({ id }) => id);
     const { lastRecipient } = this.#clients;

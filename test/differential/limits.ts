@@ -7,7 +7,7 @@ import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
 import type { RandomChoices } from './dice.js';
 
-/** Lowers a random subset of the limits so far that a short run reaches them. */
+/** Lowers a random subset of the state machines' limits enough for a short run to reach them. */
 export function pickLowLimits(random: RandomChoices): MachineLimits {
   const lower = <L extends object>(limits: L): L => {
     const lowered = Object.entries(limits).map(([name, value]) => {

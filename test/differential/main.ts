@@ -2,7 +2,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { DifferentialFailure, runBoundaries, runBulk, runSequence } from './run.js';
 
-/** How each mode is run, and for which seeds if no mode is chosen: a bulk run takes as long as many sequences. */
+/** The test modes. If no mode is chosen, each runs once per `every` seeds, because a bulk run is much slower. */
 const MODES = {
   sequence: { run: runSequence, every: 1 },
   boundaries: { run: runBoundaries, every: 2 },

@@ -1,4 +1,7 @@
-/** Two replicas of one group that get the same entries. One only replays them; the other is rebuilt from its rows. */
+/**
+ * Two replicas of one Raft group that get the same entries. One only replays them; the other is repeatedly rebuilt from
+ * its stored rows.
+ */
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import type { MachineLimits } from '../../node/services/machines.js';
@@ -9,21 +12,21 @@ import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, formatOutc
 import { TestReplica } from './replica.js';
 import type { Row } from './store.js';
 
-/** The version of rows that the previous release reads. */
+/** The row format version that the previous release can read. */
 const PREVIOUS_ROWS_VERSION = 4;
 const TRACE_LINES = 25;
 
 export class ReplicaPair {
   readonly group: string;
-  /** The position of the last entry. The workload advances `time` and `version`. */
+  /** The log position of the last entry. The workload advances `time` and `version`. */
   index = 0;
   time = 0;
   version = RULES_V3;
   readonly #limits: MachineLimits;
   #replayed: TestReplica;
-  /** Undefined while entries are applied without comparing. */
+  /** The replica that restarts from its stored rows. Undefined during `withoutComparing`. */
   #rebuilt: TestReplica | undefined;
-  /** The last events. They are formatted only for a finding. */
+  /** The most recent events, as functions, so that they are formatted only if a check fails. */
   readonly #trace: (() => string)[] = [];
 
   constructor(group: string, limits: MachineLimits) {
@@ -33,7 +36,7 @@ export class ReplicaPair {
     this.#rebuilt = new TestReplica(group, limits);
   }
 
-  /** The machine that replays. The workload may read it, as a leader or a client would. */
+  /** The state machine of the replica that only replays. The workload can read it, as a leader or a client would. */
   get machine(): GroupMachine {
     return this.#replayed.machine;
   }
@@ -72,7 +75,7 @@ export class ReplicaPair {
     return outcome;
   }
 
-  /** Writes a little of a checkpoint, so that the next entries change rows while they are being written. */
+  /** Writes one slice of a checkpoint, so that later entries change rows while the checkpoint is in progress. */
   writeSlice(bytes: number): void {
     if (this.#rebuilt?.writeSlice(bytes)) this.#recordEvent(() => 'checkpoint committed');
   }
@@ -82,7 +85,7 @@ export class ReplicaPair {
     this.#rebuilt?.evict();
   }
 
-  /** Restarts the second replica. With `isCheckpointed` it has no entries to replay. */
+  /** Restarts the rebuilt replica. If `isCheckpointed`, it writes a checkpoint first and has no entries to replay. */
   restart(isCheckpointed: boolean): void {
     this.#recordEvent(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
     if (isCheckpointed) this.#rebuilt?.checkpoint();
@@ -98,12 +101,12 @@ export class ReplicaPair {
       throw new Error(`rows of version ${machine.rowsVersion} were written before the rules version was upgraded`);
   }
 
-  /** The stores have different histories. A difference would make a cluster rebuild a healthy replica. */
+  /** Digests must match although the stores have different histories, or a cluster would rebuild a healthy replica. */
   compareDigests(): void {
     checkEqual('digests', this.#replayed.digest(), this.#rebuilt?.digest());
   }
 
-  /** Runs `fill` on the first replica only, which is faster, and then builds the second from the resulting rows. */
+  /** Runs `fill` on the replaying replica only, which is faster, and then builds the other replica from its rows. */
   withoutComparing<T>(fill: () => T): T {
     this.#rebuilt = undefined;
     const result = fill();

@@ -1,4 +1,4 @@
-/** Random sequences rarely remove a job of a message group while it is in flight, so this test does that between steps. */
+/** Random sequences rarely remove an in-flight job of a message group, so this test removes one between steps. */
 import { expect } from 'chai';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { decode, encode } from '../../protocol/codec.js';

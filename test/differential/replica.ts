@@ -1,4 +1,4 @@
-/** The state machine of one group on a simulated state store, wired as in a node (node/groups/state-machines.ts). */
+/** The state machine of one Raft group on an in-memory state store, wired up as in a real node. */
 import { GroupRows } from '../../node/groups/group-rows.js';
 import { VALUES_TABLE, ValueStore } from '../../node/services/cache/entries.js';
 import { type CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
@@ -19,7 +19,7 @@ import { type Row, RowStore } from './store.js';
 
 type LoggedEntry = readonly [entry: Buffer, position: LogPosition];
 
-/** A checkpoint that is being written. `entries`: the number of entries in the log that it covers. */
+/** A checkpoint in progress. `entries` is the number of log entries that it covers. */
 interface PendingCheckpoint {
   readonly view: CheckpointView;
   readonly slices: Buffer[];
@@ -40,14 +40,14 @@ export class TestReplica {
   readonly #store: RowStore;
   readonly #counts = new ServiceCounts();
   #state: ReplicaState;
-  /** Cluster time of the last committed checkpoint, ms. */
+  /** Cluster time of the last committed checkpoint, in ms. */
   #checkpointTime: number;
-  /** The entries after the last committed checkpoint. */
+  /** The log entries after the last committed checkpoint. */
   #log: LoggedEntry[] = [];
   #pendingCheckpoint: PendingCheckpoint | undefined;
   #wasRestarted = false;
 
-  /** Starts from `rows`, a checkpoint as of the cluster time `time`. */
+  /** Starts from a checkpoint that consists of `rows` and was taken at the cluster time `time`. */
   constructor(group: string, limits: MachineLimits, rows: Iterable<Row> = [], time = 0) {
     this.#group = group;
     this.#limits = limits;
@@ -60,7 +60,7 @@ export class TestReplica {
     return this.#state.machine;
   }
 
-  /** The logical rows, which do not depend on the storage layout. */
+  /** Returns the logical rows, which do not depend on the storage layout. */
   rows(): Row[] {
     return [...this.#state.tables.rows()];
   }
@@ -70,7 +70,9 @@ export class TestReplica {
     return this.#apply(entry, position);
   }
 
-  /** Writes one slice of a checkpoint, beginning a new one if necessary. Returns true if that committed it. */
+  /**
+   * Writes one slice of a checkpoint, starting a new one if necessary. Returns true if the checkpoint was committed.
+   */
   writeSlice(bytes: number): boolean {
     const { machine } = this;
     if (this.#pendingCheckpoint === undefined) machine.enableRowCounts();
@@ -99,7 +101,7 @@ export class TestReplica {
     while (this.#log.length > 0 || this.#pendingCheckpoint !== undefined) this.writeSlice(4096);
   }
 
-  /** The digest by which a cluster compares its replicas, computed from a new checkpoint. */
+  /** Writes a checkpoint, and computes from it the digest that a cluster uses to compare its replicas. */
   digest(): TableHashes {
     this.checkpoint();
     const digest = this.machine.createDigest();
@@ -107,13 +109,13 @@ export class TestReplica {
     return digest.finish();
   }
 
-  /** Drops all message bodies and cache values from memory that the store has. */
+  /** Evicts from memory all message bodies and cache values that are already in the store. */
   evict(): void {
     this.#state.messages.evictBodies(0);
     this.#state.values.evictBodies(0);
   }
 
-  /** Loses everything in memory, loads the last committed checkpoint and replays the entries after it. */
+  /** Discards all in-memory state, loads the last committed checkpoint and replays the entries after it. */
   restart(): void {
     this.#pendingCheckpoint = undefined;
     this.#wasRestarted = true;
@@ -122,8 +124,9 @@ export class TestReplica {
   }
 
   #apply(entry: Buffer, position: LogPosition): ApplyResult {
-    // The clock of the message store is in no row. Before the switch the rate limiter reads it, as in 0.2.0, so the test
-    // sets it alike on all replicas. After the switch nothing may depend on it, so restarted replicas get a wrong one.
+    // The message store's clock is not stored in any row. Up to version 3 rules, the rate limiter reads that clock as
+    // in 0.2.0, so the test sets it identically on all replicas. Under later rules nothing may depend on it, so
+    // restarted replicas deliberately get a wrong value.
     if ((position.version ?? 0) <= RULES_V3) this.#state.messages.setTime(position.time);
     else if (this.#wasRestarted) this.#state.messages.setTime(0);
     return this.machine.applyEntry(entry, position);

@@ -1,4 +1,4 @@
-/** One run of the differential test. Everything in a run follows from its seed and the declarations. */
+/** Runs one seed of the differential test. A run is determined by its seed and the operation declarations. */
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -15,7 +15,7 @@ export const ALL_OPERATIONS: readonly DeclaredOperation[] = Object.keys(OPERATIO
   declarationOf(name as OperationName),
 );
 
-/** Consecutive seeds focus on these in turn. The workload sends the commands of lanes in every run. */
+/** The commands that consecutive seeds focus on. Lane commands are excluded because every run sends them. */
 export const COMMANDS = ALL_OPERATIONS.filter(
   ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
 );
@@ -25,7 +25,7 @@ const SHARD = 's0';
 const NAMES = ['a', 'b', 'n2', 'default'];
 const STEPS = 300;
 
-/** A failed check or an exception, with what is needed to reproduce it. */
+/** A failed check or an exception, with the information needed to reproduce it. */
 export class DifferentialFailure extends Error {
   override readonly name = 'Finding';
   readonly trace: readonly string[];
@@ -35,19 +35,19 @@ export class DifferentialFailure extends Error {
     this.trace = trace;
   }
 
-  /** The last events, the stack of the cause, and the message. */
+  /** The most recent events, the error message, and the stack of the cause. */
   get report(): string {
     const stack = ((this.cause as Error).stack ?? '').split('\n').filter((line) => /^\s+at /.test(line));
     return [...this.trace, this.message, ...stack.slice(0, 8)].join('\n');
   }
 }
 
-/** The command that a seed sends most. */
+/** Returns the command that a seed's run sends most often. */
 export function focusOf(seed: number): DeclaredOperation {
   return COMMANDS[seed % COMMANDS.length] as DeclaredOperation;
 }
 
-/** Runs a random sequence. Returns the names of the operations that succeeded. @throws Finding */
+/** Runs a random sequence. Returns the names of the operations that succeeded. @throws DifferentialFailure */
 export function runSequence(seed: number): Iterable<string> {
   const random = new RandomChoices(seed);
   const focus = focusOf(seed);
@@ -59,7 +59,7 @@ export function runSequence(seed: number): Iterable<string> {
     pair.version = upgradeStep === 0 ? ENTRIES_VERSION : RULES_V3;
     if (random.chance(0.9)) workload.proposeHousekeeping('found');
     if (random.chance(0.8)) workload.proposeHousekeeping('date');
-    // Commands that change settings matter only if they come early.
+    // Send some commands first, because a settings change is only exercised if it comes early.
     for (const declared of random.subset(commandsOf(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
     pair.restart(true);
     for (let step = 0; step < STEPS; step++) {
@@ -73,7 +73,7 @@ export function runSequence(seed: number): Iterable<string> {
   return workload.succeeded;
 }
 
-/** Sends the seed's command with all its boundary values, before and after the switch. @throws Finding */
+/** Sends the seed's command with all its boundary values, under old and current rules. @throws DifferentialFailure */
 export function runBoundaries(seed: number): void {
   const declared = focusOf(seed);
   const pair = new ReplicaPair(groupOf(declared), {});
@@ -90,8 +90,9 @@ export function runBoundaries(seed: number): void {
 }
 
 /**
- * Runs bulk mode. Consecutive seeds repeat each command in turn: first beyond the row limit, then beyond the byte limit,
- * then beyond the item limit. Returns true if the command grew the state. @throws Finding
+ * Runs bulk mode. Consecutive seeds cycle through the commands: the first cycle exceeds the row limit, the second the
+ * byte limit, and the third the item limit. Returns true if the command grew the state.
+ * @throws DifferentialFailure
  */
 export function runBulk(seed: number): boolean {
   const random = new RandomChoices(seed);
@@ -102,7 +103,7 @@ export function runBulk(seed: number): boolean {
   const workload = new DifferentialWorkload(random, pair, plainMix(declared));
   const bulk = new BulkLoader(random, pair, workload, targetLimit);
   return withFailureReport(`--seed ${seed} --mode bulk`, pair, () => {
-    // Results before the switch may have more rows than declared.
+    // Under the old rules, a result can have more rows than declared.
     pair.version = targetLimit === 'rows' ? ENTRIES_VERSION : random.pick([RULES_V3, ENTRIES_VERSION]);
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
@@ -124,7 +125,7 @@ function groupOf({ service }: DeclaredOperation): string {
   return service.home === 'c' ? COORDINATION_GROUP : SHARD;
 }
 
-/** Mostly operations of the service of `focus`, a few of them much more often than the others. */
+/** Generates a mix that mostly has operations of the same service as `focus`, a few of them with a high weight. */
 function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix {
   const groupOperations = ALL_OPERATIONS.filter(({ service }) => service.home === focus.service.home);
   const serviceOperations = groupOperations.filter(({ service }) => service === focus.service);
@@ -134,7 +135,7 @@ function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix
     operations: [
       ...random.subset(groupOperations, random.pick([0, 0.1, 0.5])),
       ...random.subset(serviceOperations, random.pick([0.5, 1])),
-      // Little else can succeed without the commands that create something.
+      // Always include the commands that create something, because few others can succeed without them.
       ...commands.filter(canGrow),
       ...favorites.flatMap((favorite) => new Array<DeclaredOperation>(random.pick([2, 4, 8])).fill(favorite)),
     ],
@@ -156,7 +157,7 @@ function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix
   };
 }
 
-/** Only commands of the service of `focus`, with ordinary arguments and one name. */
+/** Returns a mix with only commands of the same service as `focus`, typical arguments and one resource name. */
 function plainMix(focus: DeclaredOperation): WorkloadMix {
   return {
     operations: [...commandsOf(focus), ...commandsOf(focus).filter(canGrow)],

@@ -6,7 +6,7 @@ import type { StoredRow } from '../../node/world/state-store.js';
 
 export type Row = readonly [key: Buffer, value: Buffer];
 
-/** The state store of one group, in memory. Like the real store, it returns copies and shows only committed rows. */
+/** An in-memory state store for one Raft group. Like the real store, it returns copies and only committed rows. */
 export class RowStore implements GroupRowSource {
   readonly #rows = createIndex<Buffer, Buffer>(Buffer.compare);
 
@@ -14,7 +14,7 @@ export class RowStore implements GroupRowSource {
     for (const [key, value] of rows) this.#rows.put(key, Buffer.from(value));
   }
 
-  /** Applies the slices of a cut as one transaction. */
+  /** Applies the slices of a checkpoint as one transaction. */
   commit(slices: readonly Buffer[]): void {
     for (const slice of slices)
       forEachPackedRow(slice, (key, value) => {

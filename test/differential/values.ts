@@ -1,23 +1,25 @@
-/** Generates values from the shapes of fields. Nothing here knows a particular operation. */
+/** Generates random values from the shapes of protocol fields, with no knowledge of specific operations. */
 import type { Field, FieldShape } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { RandomChoices } from './dice.js';
 
-/** A value, or a part of one, from an earlier argument or result. `label`: see `labelOf`. */
+/** A value from an earlier argument or result that the generator can reuse. `label` is its field's name or type. */
 export interface Hint {
   readonly label: string;
   readonly value: unknown;
 }
 
-/** The sources of one generated value. */
+/** The inputs and probabilities for generating one value. */
 export interface GeneratorOptions {
-  /** Values that are reused where they fit. This is how ids, receipts, tokens and versions get into arguments. */
+  /** Earlier values to reuse in matching fields. This is how IDs, receipts, tokens and versions get into arguments. */
   readonly hints: readonly Hint[];
-  /** The probability that a number, text, byte string or list is a boundary value. */
+  /** The probability that a number, string, byte string or list is a boundary value. */
   readonly boundary: number;
-  /** The probability that an ordinary value is an unusual one. If it is low, operations meet more often. */
+  /**
+   * The probability that a non-boundary value is unusual. A low value makes operations touch the same data more often.
+   */
   readonly variety: number;
-  /** The few names that most texts are drawn from, so that operations meet. */
+  /** A small pool of names from which most strings are picked, so that operations touch the same resources. */
   readonly names: readonly string[];
 }
 
@@ -25,7 +27,7 @@ const SMALL_INTEGERS = [0, 0, 1, 1, 2, 3];
 const LARGER_INTEGERS = [2, 3, 5, 10, 20, 100, 1000];
 const DURATIONS_MS = [1, 10, 100, 1000, 5000, 60_000, 3_600_000];
 const EDGE_INTEGERS = [9, 10, 11, 127, 128, 255, 256, 65_535, 65_536, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48, 2 ** 52];
-/** Texts with a syntax that some operation requires or treats specially. */
+/** Strings with a syntax that some operation requires or treats specially. */
 const SPECIAL_SYNTAX_STRINGS = [
   '*',
   'a*',
@@ -54,11 +56,10 @@ const UNUSUAL_STRINGS = [
 ];
 /** Characters of 1, 2, 3 and 4 bytes in UTF-8. */
 const FILLERS = ['x', 'é', '€', '\u{1f600}'];
-/** MessagePack values, and bytes that are not one. */
+/** Message bodies: some are valid MessagePack values and some are malformed. */
 const BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4, 1, 1], [0x91]].map((bytes) =>
   Buffer.from(bytes),
 );
-/** The number of items of one list that are kept as hints. */
 const HINTS_PER_LIST_MAX = 4;
 
 /** @throws Error if the field has a hand-written check, because no values can be generated for it */
@@ -67,7 +68,7 @@ export function shapeOf(field: Field<unknown>): FieldShape {
   throw new Error(`the field "${field.typeName}" has no shape: build it from protocol/fields.ts`);
 }
 
-/** The name of a field, such as `id`, or its type if it has no name. */
+/** Returns the name of a field, such as `id`, or its type if it has no name. */
 function labelOf({ bound, typeName }: Field<unknown>): string {
   return bound?.name ?? typeName;
 }
@@ -81,7 +82,7 @@ function isValid(field: Field<unknown>, value: unknown): boolean {
   }
 }
 
-/** The labels of all numbers in a field. */
+/** Returns the labels of all integer fields nested in `field`. */
 export function numberLabelsOf(field: Field<unknown>): string[] {
   const shape = shapeOf(field);
   if (shape.kind === 'integer') return [labelOf(field)];
@@ -90,7 +91,7 @@ export function numberLabelsOf(field: Field<unknown>): string[] {
   return shape.kind === 'tuple' || shape.kind === 'either' ? shape.items.flatMap(numberLabelsOf) : [];
 }
 
-/** Appends a value that fits `field`, and all its parts, to `hints`. */
+/** Appends `value`, which must match `field`, and all its nested parts to `hints`. */
 export function collectHints(field: Field<unknown>, value: unknown, hints: Hint[]): void {
   const shape = shapeOf(field);
   if (value === null || typeof value === 'boolean') return;
@@ -120,20 +121,22 @@ function isInBounds({ bound }: Field<unknown>, value: unknown): boolean {
 
 export class ValueGenerator {
   readonly #random: RandomChoices;
-  /** Bytes that the current value may still take, roughly. Keeps nested lists within the size of a command. */
+  /** The approximate number of bytes left for the current value. Keeps nested lists within a command's size limit. */
   #bytesLeft = 0;
 
   constructor(random: RandomChoices) {
     this.#random = random;
   }
 
-  /** A value of the field's shape. A check that is stricter than the shape can still reject it. */
+  /**
+   * Generates a value of the field's shape. A field check that is stricter than the shape can still reject the value.
+   */
   generate(field: Field<unknown>, options: GeneratorOptions): unknown {
     this.#bytesLeft = LIMITS.body_bytes_max - 100;
     return this.#generateValue(field, options);
   }
 
-  /** A copy of `value` in which about one part is generated anew. */
+  /** Returns a copy of `value` in which about one part is regenerated. */
   mutate(field: Field<unknown>, value: unknown, options: GeneratorOptions): unknown {
     const shape = shapeOf(field);
     if (!Array.isArray(value) || value.length === 0) return this.generate(field, options);
@@ -143,7 +146,9 @@ export class ValueGenerator {
     return value.with(index, this.mutate(part, value[index], options));
   }
 
-  /** A value that asks for as much as possible: numbers are at either end of their range, and texts are empty. */
+  /**
+   * Generates an argument that requests as much as possible: numbers at either end of their range, and empty strings.
+   */
   generateExtreme(field: Field<unknown>, options: GeneratorOptions): unknown {
     const random = this.#random;
     const shape = shapeOf(field);
@@ -194,7 +199,7 @@ export class ValueGenerator {
     }
   }
 
-  /** Prefers hints with the field's label, and otherwise sometimes takes any hint of the field's type. */
+  /** Picks a hint with the field's label if possible, and otherwise sometimes any hint of the field's type. */
   #pickHint(field: Field<unknown>, { kind }: FieldShape, hints: readonly Hint[]): Hint | undefined {
     const random = this.#random;
     if (hints.length === 0 || kind === 'orNull' || kind === 'flag') return undefined;
@@ -219,7 +224,9 @@ export class ValueGenerator {
     return clamp(random.pick(usual), field.bound?.kind === 'range' ? field.bound : wireRange);
   }
 
-  /** A value at an end of the declared range or of the wire type. Committed entries can predate a declared range. */
+  /**
+   * Picks an integer at an end of the declared range or the wire type. Committed entries can predate a declared range.
+   */
   #pickBoundaryInteger({ bound }: Field<unknown>, wireRange: IntegerRange): number {
     const random = this.#random;
     const { min, max } = bound?.kind === 'range' && random.chance(0.5) ? bound : wireRange;

@@ -1,4 +1,4 @@
-/** Draws the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
+/** Generates the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
 import { decodeEntry, type InternalEntry } from '../../node/services/entry.js';
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -10,13 +10,16 @@ import { HousekeepingGenerator, NODES } from './housekeeping.js';
 import type { ReplicaPair } from './pair.js';
 import { collectHints, type GeneratorOptions, type Hint, numberLabelsOf, ValueGenerator } from './values.js';
 
-/** The mix of one run. Runs differ widely, because a feature that is always used hides the bugs of its absence. */
+/**
+ * The operations and probabilities of one run. Mixes differ widely, because a feature that is always used hides the
+ * bugs that occur without it.
+ */
 export interface WorkloadMix {
-  /** The operations to draw from. An operation that is listed several times is drawn more often. */
+  /** The operations to pick from. An operation that is listed several times is picked more often. */
   readonly operations: readonly DeclaredOperation[];
   readonly names: readonly string[];
   readonly sessions: number;
-  /** The following are probabilities per value or per step. */
+  /** This field and the following numbers are probabilities per value or per step. */
   readonly boundary: number;
   readonly variety: number;
   readonly fence: number;
@@ -27,9 +30,9 @@ export interface WorkloadMix {
   readonly clockSteps_ms: readonly number[];
 }
 
-/** The most attempts of one search for an accepted request. */
+/** Maximum number of attempts in one search for an accepted request. */
 const ATTEMPTS_MAX = 12;
-/** Cluster time is stored in 48 bits, so the clock does not jump to deadlines that are further away. */
+/** The largest clock jump to a deadline. It is limited because cluster time is stored in 48 bits. */
 const JUMP_MS_MAX = 2 ** 33;
 
 export class DifferentialWorkload {
@@ -41,11 +44,11 @@ export class DifferentialWorkload {
   readonly #pair: ReplicaPair;
   readonly #mix: WorkloadMix;
   readonly #housekeeping: HousekeepingGenerator;
-  /** By operation: its last exchange with an effect or a result that is not empty. The most recent comes last. */
+  /** Each operation's last successful request that had a non-empty result. The most recent comes last. */
   readonly #lastExchanges = new Map<DeclaredOperation, Exchange>();
-  /** By operation: the operation that it last continued with success, as an acknowledgement continues a consume. */
+  /** Maps each operation to the operation that it last followed successfully, for example an ack to a consume. */
   readonly #predecessors = new Map<DeclaredOperation, DeclaredOperation>();
-  /** Requests that had to wait or were lent something. Repeating them from other sessions makes sessions compete. */
+  /** Requests that blocked or got an unconfirmed delivery. Repeating them from other sessions creates contention. */
   readonly #contended: ClientRequest[] = [];
 
   constructor(random: RandomChoices, pair: ReplicaPair, mix: WorkloadMix) {
@@ -80,8 +83,8 @@ export class DifferentialWorkload {
   }
 
   /**
-   * Sends variants of a request until one is accepted, and returns that one. A variant that gets a new refusal has
-   * probably passed one more check, so the search continues from it. `adjust` is applied to every argument.
+   * Sends variants of a request until one is accepted, and returns that variant. A variant that gets a new error
+   * message has probably passed one more check, so the search continues from it. `adjust` is applied to every argument.
    */
   findAcceptedRequest(
     declared: DeclaredOperation,
@@ -123,7 +126,7 @@ export class DifferentialWorkload {
     if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION_GROUP) this.clients.forget(decoded.sessions);
   }
 
-  /** The earlier exchange that a request continues: it usually has the same session and name, and reuses its values. */
+  /** Picks an earlier exchange to follow up on. The new request usually reuses its session, name and values. */
   #pickRelatedExchange(declared: DeclaredOperation): Exchange | undefined {
     const random = this.#random;
     const predecessor = this.#predecessors.get(declared);
@@ -157,7 +160,7 @@ export class DifferentialWorkload {
     return { declared, session, name, argument, fence: random.chance(mix.fence) ? this.#generateFence() : '' };
   }
 
-  /** The id of an open session. In `c` a limit can prevent opening one; then it is an id that no session has. */
+  /** Returns the ID of a random open session, or an unused ID if a session limit prevents opening one. */
   pickSession(): number {
     const { sessions } = this.clients;
     if (sessions.length === 0) this.clients.open();
@@ -222,7 +225,7 @@ export class DifferentialWorkload {
     if (random.chance(0.2)) pair.writeSlice(random.pick([1, 200, 4096]));
     if (random.chance(0.03)) pair.evict();
     if (!random.chance(this.#mix.restart)) return;
-    // A restart would hide a difference that is only in memory.
+    // Sometimes compare before restarting, because a restart would hide a difference that exists only in memory.
     if (random.chance(0.2)) pair.compare();
     pair.restart(random.chance(0.8));
     if (random.chance(0.2)) pair.compare();
@@ -231,7 +234,10 @@ export class DifferentialWorkload {
 
 const SUPPLIER_CACHE = new Map<DeclaredOperation, ReadonlySet<unknown>>();
 
-/** The operations whose results have the most of the named numbers that an operation takes, such as id and delivery. */
+/**
+ * Returns the operations whose results best supply the integer fields that `declared` takes, such as `id` and
+ * `delivery`.
+ */
 function suppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
   const cached = SUPPLIER_CACHE.get(declared);
   if (cached !== undefined) return cached;

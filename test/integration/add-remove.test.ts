@@ -1,4 +1,4 @@
-/** Real nodes that come and go by the words of a terminal, with a restart of everything in between. */
+/** Tests adding and removing real nodes with CLI commands, with a restart of the whole cluster in between. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -15,7 +15,7 @@ import { until } from './until.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 
-/** A terminal on the local nodes. */
+/** Runs CLI commands against the local cluster. */
 class CommandRunner implements AsyncDisposable {
   readonly supervisor: Supervisor;
   readonly cluster: Cluster;
@@ -33,21 +33,21 @@ class CommandRunner implements AsyncDisposable {
     };
   }
 
-  /** Starts the nodes, unless they run. */
+  /** Attaches to the local cluster, starting its nodes if they are not running. */
   static async attach(local: LocalCluster): Promise<CommandRunner> {
     const supervisor = await local.attach({ nodeProgram: NODE_PROGRAM });
     const nodes = supervisor.nodes.map(({ address }) => address);
     return new CommandRunner(supervisor, await connect({ nodes, timeout_ms: 20_000 }));
   }
 
-  /** Types a line that has to succeed. */
+  /** Runs a command line and asserts that it succeeds. */
   async run(line: string): Promise<unknown> {
     const { error, result } = await executeLine(line, this.#context, new AbortController().signal);
     expect(error, line).to.equal(null);
     return result;
   }
 
-  /** The states of all members, as `nodes` tells them. */
+  /** Returns the state of each member, as reported by the `nodes` command. */
   async memberStates(): Promise<Record<string, string>> {
     const rows = (await this.run('nodes --group c')) as { id: string; state: string }[];
     return Object.fromEntries(rows.map(({ id, state }) => [id, state]));
@@ -86,7 +86,7 @@ describe('adding and removing nodes of a local cluster', function () {
     expect(await runner.memberStates()).to.deep.equal({ n1: 'up', n2: 'up', n3: 'up' });
     expect(await runner.run('add'), "the removed node's name is not reused").to.deep.include({ node: 'n5' });
     await runner.run('enqueue 6');
-    // It has heard of it from the others, or was stopped before.
+    // The removed node either learned of its removal from its peers or was stopped first.
     expect(readFileSync(join(data, 'node.log'), 'utf8'), 'a requested removal logs no error').not.to.include(
       '"level":50',
     );

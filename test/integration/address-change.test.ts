@@ -1,4 +1,4 @@
-/** Real nodes that restart at other addresses, and real nodes that cannot reach a member. */
+/** Tests real nodes that restart at new addresses, and real nodes that cannot reach a member. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** Follows "Renewing a certificate" and "Changing the CA" of node/operating.md under load, and counts failed requests. */
+/**
+ * Follows the manual's procedures for renewing a certificate and changing the CA under load, and counts failed
+ * requests.
+ */
 import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,7 +25,7 @@ const TLS_NAME = 'concord';
 const IDS = ['n1', 'n2', 'n3'];
 const TIMEOUT_MS = 30_000;
 
-/** Calls of every kind in parallel, on a lasting connection and on new ones. */
+/** Runs queue, lock, cache and file calls concurrently on a long-lived client, and repeatedly connects new clients. */
 class MixedLoad {
   readonly succeeded: Record<string, number> = {};
   readonly failures: string[] = [];
@@ -51,7 +54,7 @@ class MixedLoad {
     this.#loops = Object.entries(calls).map(([kind, call]) => this.#repeat(kind, call));
   }
 
-  /** Resolves when every kind of call has been made again from start to end. */
+  /** Resolves when at least one new call of every kind has started and completed. */
   async waitForProgress(): Promise<void> {
     const before = Object.entries(this.succeeded);
     const hasAdvanced = () => before.every(([kind, count]) => (this.succeeded[kind] ?? 0) >= count + 2);
@@ -106,7 +109,7 @@ describe('certificate rotation under load @long', () => {
       });
     const extractSecret = (output: string) => /\S+@concord\/\S{43}/.exec(output)?.[0] ?? expect.fail(output);
 
-    // The operator's secret is as release 0.2.0 issued it, without a recorded authority.
+    // The operator's secret is in the format of release 0.2.0, without a recorded CA.
     const credentials = parseCredentials(initialFiles);
     const root = await cluster.client({ env: { ...realEnv(), network: new TlsNetwork(credentials) } });
     const { text } = generateSecret('ann', { tls_name: TLS_NAME, authorityId: credentials.rootId });
@@ -135,13 +138,13 @@ describe('certificate rotation under load @long', () => {
       const renewed = { ...oldCa.issueNodeCertificate(TLS_NAME), ca: oldCa.reissue({ from: -2, days: 3650 }) };
       await install(renewed);
 
-      // Step 1.
+      // Step 1: all nodes trust both CAs.
       const newCa = new TestCertificateAuthority('New CA', { issuer: new TestCertificateAuthority('Vault Root') });
       const bothCas = newCa.ca + renewed.ca;
       await install({ ...renewed, ca: bothCas });
       expect(await concord('doctor')).to.match(/the new CA is .*New CA.*no login secret for it yet: ann, worker\n/);
 
-      // Step 2. A repeated command must not end the secret that is in use.
+      // Step 2: issue secrets for the new CA. Repeating the command must not invalidate the secret that is in use.
       await concord('user', 'worker', 'secret');
       const newSecrets = new Map<string, string>();
       for (const user of ['ann', 'worker']) {
@@ -151,13 +154,13 @@ describe('certificate rotation under load @long', () => {
       expect(await concord('user', 'worker', 'forget')).to.contain('still needs the older secret');
       expect(await concord('doctor')).to.contain('all users have a secret for the new CA');
 
-      // Steps 3 and 4.
+      // Steps 3 and 4: install certificates from the new CA, then stop trusting the old CA.
       const finalFiles = newCa.issueNodeCertificate(TLS_NAME);
       await install({ ...finalFiles, ca: bothCas });
       expect(await concord('doctor')).to.match(/all nodes have a certificate from the CA .*New CA/);
       await install(finalFiles);
 
-      // Step 5.
+      // Step 5: forget the old secrets.
       for (const [user, text] of newSecrets) {
         expect(await concord('user', user, 'forget')).to.contain(`${user} may`);
         await load.waitForProgress();

@@ -1,4 +1,4 @@
-/** Backups through pipes, their verification, and backups of a cluster with an unavailable shard. */
+/** Tests backups through pipes, backup verification, and backups of a cluster with an unavailable shard. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -101,7 +101,7 @@ describe('a backup through a pipe @long', function () {
     };
     const env = createRealEnvironment();
     const fail = (_: string, done: (error: Error) => void) => done(new Error('power cut'));
-    // The first removal is that of a temporary log segment, after all rows are written.
+    // The restore's first file removal is of a temporary log segment, after all rows are written.
     const failing = { ...env, files: { ...env.files, remove: fail } };
     expect(await restoreBackup(failing, options).catch((error: Error) => error.message)).to.equal('power cut');
     const started = await run('concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data interrupted');

@@ -1,4 +1,4 @@
-/** A backup of a cluster that works on, and the new cluster that begins with it. */
+/** Tests a backup of a cluster under load, and a new cluster that is restored from it. */
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -12,7 +12,7 @@ import { until } from './until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
-/** Expects a shard and `c` to reject commands and reads that carry these fences. */
+/** Asserts that a shard and the coordination group reject commands and reads that carry these fencing tokens. */
 async function expectFenced(client: Cluster, ...fences: readonly string[]): Promise<void> {
   const calls = fences.flatMap((fence) => [
     client.queue('jobs').enqueue('stale', { fence }),
@@ -75,7 +75,7 @@ describe('backup and restore', function () {
     });
     await restored.start({ flags: [...plan.flags, '--from', file] });
     try {
-      // By the digest behind the name, nodes of the old cluster are refused.
+      // The digest after the cluster name differs, so nodes of the old cluster are rejected.
       expect(identityOf('m1').cluster)
         .to.match(/^test#/)
         .and.not.equal(identityOf('n1').cluster);
@@ -89,7 +89,7 @@ describe('backup and restore', function () {
       for await (const chunk of after.files.get('docs/large.bin')) chunks.push(chunk);
       expect(Buffer.concat(chunks).equals(large)).to.equal(true);
       expect((await after.files.stat('docs/empty.txt'))?.size).to.equal(0);
-      // A session that held it is over, and its token is lower than any new one.
+      // The old holder's session has ended, and its token is lower than any new token.
       const lock = await after.lock('leader').acquire();
       expect(lock.token).to.be.greaterThan(held.token + 2 ** 39);
       await after.queue('jobs').enqueue('fenced', { fence: lock.fence });
@@ -101,12 +101,12 @@ describe('backup and restore', function () {
       expect(restoredBodies.length).to.be.at.least(acknowledged);
       expect(restoredBodies).to.deep.equal(restoredBodies.map((_, i) => i));
 
-      // It goes on by itself with what it has by now, told the same.
+      // A restart with the same `--from` flag keeps the current data instead of restoring again.
       await restored.stop();
       await restored.start({ flags: [...plan.flags, '--from', file] });
       expect(await after.cache<string>().get('key')).to.equal('value');
 
-      // A backup of the restored cluster has tokens above the first leap.
+      // The restored cluster's tokens have already jumped once, and a second restore must jump above them.
       const second = join(cluster.directory, 'second.backup');
       expect(await new ChildProgram(CLI_PROGRAM, '--connect', listen, 'backup', second).ended).to.equal(0);
       await after.close();

@@ -1,4 +1,4 @@
-/** `concord run` as a person runs it: the batches that come with Concord on clusters of their own, and what goes wrong. */
+/** Tests `concord run` as a process: the bundled batch files on temporary clusters, and error handling. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ import { startTestCluster } from '../../tui/testing.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const BATCH_DIRECTORY = join(dirname(resolveConfigFile(null)), 'batches');
-/** The one that has something of all others, and those that show a cache, a work queue and files step by step. */
+/** The batch files that also run in the quick suite: the overall tour and the cache, queue and file tutorials. */
 const QUICK_BATCHES: readonly string[] = ['tour.yaml', 'cache.yaml', 'work.yaml', 'files.yaml'];
 
 interface RunResult {
@@ -20,7 +20,7 @@ interface RunResult {
   readonly err: string;
 }
 
-/** Runs `concord run` to its end; `onOut` hears what it says meanwhile. */
+/** Runs `concord run` until it exits. `onOut` is called with the accumulated stdout whenever there is new output. */
 function runBatch(
   args: readonly string[],
   onOut: (out: string, child: ChildProcess) => void = () => {},
@@ -47,7 +47,7 @@ function parseJsonLines(out: string): Record<string, unknown>[] {
 
 describe('concord run', function () {
   this.timeout(90_000);
-  // Temporary clusters are made in here: what is left of them can be seen.
+  // Redirect temporary clusters to a directory of this test, so that leftovers can be detected.
   const before = process.env['TMPDIR'];
   let home = '';
 
@@ -62,7 +62,7 @@ describe('concord run', function () {
     rmSync(home, { recursive: true });
   });
 
-  /** Writes a batch and returns its path. */
+  /** Writes a batch file and returns its path. */
   function writeBatch(name: string, text: string): string {
     const path = join(home, name);
     writeFileSync(path, text);
@@ -123,7 +123,7 @@ describe('concord run', function () {
     const { code, out } = await runBatch([batch], (output, child) => {
       if (!output.includes('size') || output.includes('stop')) return;
       child.kill('SIGINT');
-      // Under npm one Ctrl-C is two signals.
+      // Under npm, one Ctrl-C delivers two signals.
       setTimeout(() => child.kill('SIGINT'), 20);
     });
     expect(code).to.equal(130);
@@ -164,7 +164,7 @@ describe('concord run', function () {
     expect(await runBatch([join(home, 'none.yaml')])).to.include({ code: 2, out: '' });
     expect(await runBatch([])).to.include({ code: 2, out: '' });
     expect(await runBatch([batch, '--set', 'x'])).to.include({ code: 2, out: '' });
-    // Nothing can listen there.
+    // No process can listen on port 0.
     expect(await runBatch([batch, '--connect', '127.0.0.1:0', '--timeout', '300ms'])).to.include({ code: 3 });
   });
 });

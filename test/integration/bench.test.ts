@@ -1,4 +1,4 @@
-/** `concord bench` as a person runs it: processes of its own, a short load, figures at the end. */
+/** Tests `concord bench` as a process, with short loads. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,13 +17,13 @@ interface BenchResult {
 }
 
 interface OutputListeners {
-  /** What is said meanwhile. */
+  /** Called with each chunk of progress output on stderr. */
   onStderr?(text: string, child: ChildProcess): void;
-  /** What is found. */
+  /** Called with each chunk of results on stdout. */
   onStdout?(text: string, child: ChildProcess): void;
 }
 
-/** Runs `concord bench` to its end. */
+/** Runs `concord bench` until it exits. */
 function runBench(args: readonly string[], listeners: OutputListeners = {}): Promise<BenchResult> {
   const child = spawn(process.execPath, [CLI_PROGRAM, 'bench', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
   let out = '';
@@ -39,7 +39,7 @@ function runBench(args: readonly string[], listeners: OutputListeners = {}): Pro
   return new Promise((resolve) => child.on('close', (code) => resolve({ code, out, err })));
 }
 
-/** The results in lines of JSON, all of them good. */
+/** Parses the results from JSON lines, and asserts that none reports an error. */
 function parseResults(out: string): Record<string, unknown>[] {
   const replies = out
     .trimEnd()
@@ -49,7 +49,7 @@ function parseResults(out: string): Record<string, unknown>[] {
   return replies.map(({ result }) => result);
 }
 
-/** The load processes of a bench. */
+/** Returns the process IDs of the load generators that a benchmark process has started. */
 function findLoadProcesses(parent: number): number[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
@@ -76,7 +76,7 @@ const NODES = ['n1', 'n2', 'n3'];
 
 describe('concord bench', function () {
   this.timeout(90_000);
-  // Temporary clusters are made in here: what is left of them can be seen.
+  // Redirect temporary clusters to a directory of this test, so that leftovers can be detected.
   const originalTmpdir = process.env['TMPDIR'];
   let home = '';
 

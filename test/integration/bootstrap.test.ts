@@ -1,4 +1,4 @@
-/** Who may take part: first starts, lost and damaged data, strangers, and clean ends. */
+/** Tests which nodes may be members: bootstrap, lost and corrupt data, foreign nodes, and graceful shutdown. */
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ import { until } from './until.js';
 
 const SECTOR_BYTES = 512;
 
-/** The error that a call ends in. */
+/** Asserts that a call fails with one of the given codes, and returns the error. */
 async function expectRejection(call: Promise<unknown>, ...codes: ErrorCode[]): Promise<ConcordError> {
   const outcome = await call.then(
     () => null,
@@ -26,14 +26,14 @@ async function expectRejection(call: Promise<unknown>, ...codes: ErrorCode[]): P
   return outcome as ConcordError;
 }
 
-/** The path of a node's first segment. */
+/** Returns the path of a node's first log segment. */
 function firstSegmentPath(node: RealNode): string {
   const directory = join(node.plan.data, 'log');
   const [first] = readdirSync(directory).filter((name) => name.endsWith('.log'));
   return join(directory, first ?? '');
 }
 
-/** Resolves when these nodes have everything that the leader has. */
+/** Resolves when these nodes have all of the leader's log entries. */
 async function waitForCatchUp(cluster: TestCluster, ...ids: string[]): Promise<void> {
   await until(`${ids} have caught up`, async () => {
     const leader = await cluster.replica('s0', await cluster.leader('s0'));
@@ -116,9 +116,9 @@ describe('cluster bootstrap and membership', () => {
     it('accepts a log with a torn last write batch and resyncs it from the peers @long', async () => {
       const { cluster, client } = await startWithMessage();
       await client.queue().enqueue('x'.repeat(10_000));
-      // What is torn here was acknowledged, other than after a power cut: so the other two must have it.
+      // Unlike after a real power cut, the torn entry was acknowledged, so the other two nodes must have it.
       await waitForCatchUp(cluster, 'n1', 'n2', 'n3');
-      // All of them: a leader that goes on knows what n3 had made durable, and rightly ends a node that has not.
+      // Kill all nodes, because a surviving leader knows what n3 had persisted and would rightly stop n3 for losing it.
       await cluster.kill();
       const path = firstSegmentPath(cluster.node('n3'));
       const bytes = readFileSync(path);
@@ -161,7 +161,7 @@ describe('cluster bootstrap and membership', () => {
           .some(({ msg, peer }) => msg === 'peer refused' && peer === 'n3');
       for (const id of ['n1', 'n2']) await until(`${id} has logged the rejection`, () => hasRejectedN3(id));
       await cluster.kill('n2');
-      // With n3 there would be a majority.
+      // If the foreign n3 counted, there would be a majority.
       await expectRejection(client.queue().size({ timeout_ms: 1000 }), 'DEADLINE', 'NO_LEADER', 'TIMEOUT');
       await cluster.start('n2');
       expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
@@ -180,7 +180,7 @@ describe('cluster bootstrap and membership', () => {
 
   describe('graceful shutdown', () => {
     it('transfers leadership on SIGTERM, so that commands continue without an election timeout @long', async () => {
-      // An election for want of a leader would take longer than the whole test may.
+      // The election timeout is 60 s, so only a leadership transfer can pass this test.
       const { cluster, client } = await startWithMessage({ election_ms: 60_000 });
       const traffic = new EnqueueTraffic(client);
       for (let stops = 0; stops < 3; stops++) {
@@ -206,7 +206,7 @@ describe('cluster bootstrap and membership', () => {
   });
 });
 
-/** Nodes of a cluster that runs: none of these tests harms it for good. */
+/** These tests share one running cluster, and none of them harms it permanently. */
 describe('startup checks of a node in a three-node cluster', () => {
   const shared = useSharedCluster();
 
@@ -301,7 +301,7 @@ describe('startup checks of a node in a three-node cluster', () => {
     const { cluster, client } = shared();
     const node = cluster.node('n1');
     await node.kill();
-    // Whoever comes here meant the node.
+    // Any connection to this port was meant for the node, so drop it.
     const server = createServer((socket) => socket.destroy());
     const [host, port] = node.plan.listen.split(':');
     await new Promise<void>((resolve) => server.listen(Number(port), host, resolve));

@@ -1,19 +1,19 @@
-/** The TCP connection between two nodes, through a process that can cut it: what one sends to the other goes through here. */
+/** A TCP proxy between two nodes, with which tests partition them. */
 import { type AddressInfo, createServer, connect as dial, type Server, type Socket } from 'node:net';
 
 /**
- * open: carries everything. silent: carries nothing and tells nobody, like a real one; what was on its way arrives when the cable is
- * open again, as TCP has it. closed: connections break at once, new ones too.
+ * `open` forwards everything. `silent` forwards nothing and reports no error, like a real partition; as with TCP, the
+ * pending data arrives when the link is open again. `closed` breaks existing and new connections immediately.
  */
 export type LinkMode = 'open' | 'silent' | 'closed';
 
 interface SocketPair {
   readonly incoming: Socket;
-  /** null while nothing was carried yet. */
+  /** The socket to the target node. Null until the proxy has forwarded something. */
   outgoing: Socket | null;
 }
 
-/** A cable: listens at `address` for whoever dials the node at `target`. */
+/** Listens on `address` and forwards connections to the node at `target`. */
 export class LinkProxy {
   readonly #server: Server;
   readonly #target: { host: string; port: number };
@@ -84,7 +84,7 @@ export class LinkProxy {
     return outgoing;
   }
 
-  // The end of one half is passed on by `pipe`; an error of one breaks the other.
+  // `pipe` forwards a normal close. An error on one socket must destroy the other socket explicitly.
   #propagateClose(pair: SocketPair, side: Socket): void {
     side.on('error', () => {});
     side.on('close', (failed) => {

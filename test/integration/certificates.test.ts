@@ -1,4 +1,4 @@
-/** Nodes that know each other by certificates: what they let in, and what happens when these are renewed under load. */
+/** Tests nodes that authenticate each other with certificates: whom they admit, and certificate rotation under load. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ import { expectRejection } from './local-cluster.js';
 import { until } from './until.js';
 
 describe('nodes with certificates', () => {
-  // The first handshakes of a busy machine take their time.
+  // The CA that signs the certificates of the nodes and clients.
 
   let authority: TestCertificateAuthority;
   let directory: string;
@@ -22,7 +22,7 @@ describe('nodes with certificates', () => {
   const writePemFiles = (files: PemFiles) => {
     for (const name of names) writeFileSync(join(directory, name), files[name]);
   };
-  /** As a node asks others. */
+  /** Creates a client environment that presents a certificate, as a node does to its peers. */
   const envWith = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(parseCredentials(files)) });
 
   before(async () => {
@@ -68,7 +68,7 @@ describe('nodes with certificates', () => {
       [...cluster.nodes.values()].map((node) => node.log().filter(({ msg }) => msg === 'certificate renewed').length);
     const newCa = new TestCertificateAuthority('Successor');
     try {
-      // First everybody trusts both, then they show the new one, then the old one is forgotten.
+      // First all nodes trust both CAs, then they present the new certificate, then they stop trusting the old CA.
       const [old, next] = [
         authority.issueNodeCertificate('concord.example'),
         newCa.issueNodeCertificate('concord.example'),
@@ -80,7 +80,7 @@ describe('nodes with certificates', () => {
         for (const { pid } of cluster.nodes.values()) process.kill(pid, 'SIGHUP');
         await until(`round ${round}`, () => reloadCounts().every((count) => count === round + 1));
       }
-      // Links that are made anew rest on the new ones.
+      // Restart n3, so that its links are established with the new certificates.
       await cluster.kill('n3');
       await cluster.start('n3');
       isDone = true;

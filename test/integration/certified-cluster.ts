@@ -1,4 +1,7 @@
-/** Real nodes with a certificate, an operator, and users as the word `user` makes them. */
+/**
+ * A cluster of real nodes with a TLS certificate, an operator client, and users like those that the `user` command
+ * creates.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -16,7 +19,7 @@ const PEM_NAMES = ['cert', 'key', 'ca'] as const;
 
 export class CertifiedCluster implements AsyncDisposable {
   readonly cluster: TestCluster;
-  /** It shows the certificate of a node. */
+  /** A client that authenticates with the nodes' own certificate. */
   readonly operator: Cluster;
   readonly #credentials = parseCredentials(PEM_FILES);
   readonly #directory: string;
@@ -27,7 +30,7 @@ export class CertifiedCluster implements AsyncDisposable {
     this.#directory = directory;
   }
 
-  /** Resolves when it serves. */
+  /** Starts the cluster and resolves when it serves requests. */
   static async make(options: RealClusterOptions = {}): Promise<CertifiedCluster> {
     const directory = mkdtempSync(join(tmpdir(), 'concord-certified-'));
     const flags = writeCertificateFlags(directory);
@@ -36,12 +39,12 @@ export class CertifiedCluster implements AsyncDisposable {
     return new CertifiedCluster(cluster, await cluster.client({ env: createNodeCertificateEnv() }), directory);
   }
 
-  /** What vouches for its nodes, PEM. */
+  /** The CA certificate that signs the nodes' certificate, in PEM format. */
   get ca(): string {
     return this.#credentials.ca;
   }
 
-  /** Makes a user, or changes what one may do, and returns a secret of his. */
+  /** Creates a user or changes their permissions, and returns a new secret for them. */
   async user(name: string, permissions: string): Promise<string> {
     const rights = parsePermissions(permissions.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
@@ -58,12 +61,12 @@ export class CertifiedCluster implements AsyncDisposable {
 
 const PEM_FILES = createSelfSigned('concord');
 
-/** The world of a client that shows the certificate of a node. */
+/** Creates the environment of a client that presents the nodes' certificate. */
 export function createNodeCertificateEnv() {
   return { ...realEnv(), network: new TlsNetwork(parseCredentials(PEM_FILES)) };
 }
 
-/** Writes the three files into a folder, and tells a node of them. */
+/** Writes the certificate, key and CA files to a directory, and returns the node flags that refer to them. */
 export function writeCertificateFlags(directory: string): string[] {
   for (const name of PEM_NAMES) writeFileSync(join(directory, name), PEM_FILES[name]);
   return PEM_NAMES.flatMap((name) => [`--${name}`, join(directory, name)]);

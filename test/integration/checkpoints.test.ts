@@ -1,4 +1,7 @@
-/** State beyond memory and log, on real processes: snapshots for who was away, and power cuts while everything moves. Longer: `soak:state`. */
+/**
+ * Tests state that exceeds the memory and log budgets on real processes, with snapshots and power cuts. `soak:state`
+ * runs longer.
+ */
 import { expect } from 'chai';
 import { CATCH_UP_DEFAULTS, runCatchUp } from '../soak/away.js';
 import { MIB } from '../soak/figures.js';

@@ -1,4 +1,4 @@
-/** `concord-client`, the library as a package of its own, in a folder that has nothing else. */
+/** Tests the standalone `concord-client` package in an otherwise empty directory. */
 import { execFileSync } from 'node:child_process';
 import {
   cpSync,
@@ -44,7 +44,7 @@ describe('the concord-client package', function () {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  /** What npm would bring, from what is here already. */
+  /** Copies a package and its dependencies from this checkout, in place of `npm install`. */
   function install(name: string, packages: string): void {
     const from = join(root, 'node_modules', name);
     cpSync(from, join(packages, name), { recursive: true });

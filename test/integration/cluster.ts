@@ -1,6 +1,6 @@
 /**
- * Words for tests of the nodes themselves: each with flags of its own, with links that can be cut, and as a process that may refuse to start. Any other test
- * starts its cluster as programs do, by `startTestCluster` (tui/testing.ts).
+ * A cluster of real node processes for tests that need per-node flags, partitions or failing starts. Other tests use
+ * the public `startTestCluster`, as applications do.
  */
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,50 +17,52 @@ import { type LinkMode, LinkProxy } from './cable.js';
 import { type NodeExit, RealNode, type RealNodeSettings } from './real-node.js';
 import { until } from './until.js';
 
-/** Elections in these tests come after 300 to 600 ms of silence, where a test does not say otherwise. */
+/** Default election timeout in these tests. An election starts after 300 to 600 ms without a leader. */
 const ELECTION_MS = 300;
-/** Heartbeats in an election timeout. */
+/** Number of heartbeats per election timeout. */
 const HEARTBEATS_PER_ELECTION = 6;
 
-/** What a cluster is made of. */
 export interface RealClusterOptions {
-  /** Number of nodes: n1, n2, ... Default 3. */
+  /** Number of nodes, named n1, n2 and so on. Default: 3. */
   readonly nodes?: number;
-  /** Silence after which a leader is replaced, ms; null: as a node has it when it is told nothing. */
+  /** Election timeout in ms, or null for the node's own default. Default: 300. */
   readonly election_ms?: number | null;
-  /** Default 1: then all queues are in s0. */
+  /** Number of shards. Default: 1, so that all queues are in s0. */
   readonly shards?: number;
-  /** The nodes are connected by cables, which can be cut. */
+  /** If true, the nodes connect through proxies, so that tests can partition them. */
   readonly proxies?: boolean;
   /** Name of the cluster. */
   readonly name?: string;
-  /** Further flags of every node. */
+  /** Additional flags for every node. */
   readonly flags?: readonly string[];
-  /** Further flags of one node. */
+  /** Returns additional flags for one node. */
   readonly flagsOf?: (id: string) => readonly string[];
-  /** Flags of Node itself for a node; `folder` is that of the cluster. */
+  /** Returns Node.js runtime flags for one node. `directory` is the cluster's directory. */
   readonly runtime?: (id: string, directory: string) => readonly string[];
 }
 
-/** The replicas of one group as their nodes tell of them, by node. */
+/** The reported state of each replica of one Raft group, by node ID. */
 type ReplicaStates = Map<string, GroupState>;
 
-/** Folders of clusters that have not ended: they must not outlive this process, in which nodes end before (`real-node.ts`). */
+/**
+ * Directories of clusters that are not disposed yet. They are deleted on exit, after the nodes' own exit handler has
+ * killed the nodes.
+ */
 const liveDirectories = new Set<string>();
 process.on('exit', () => {
   for (const directory of liveDirectories) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
 });
 
-/** A cluster of real nodes, none of which runs before it is started. */
+/** A cluster of real node processes. No node runs until it is started. */
 export class TestCluster implements AsyncDisposable {
   readonly directory: string;
   readonly nodes: Map<string, RealNode>;
   readonly addresses: readonly string[];
-  /** By the node that dials and the one that is dialled: for lack of another way, either may. */
+  /** One proxy per ordered pair of connecting node and target node, because either node of a pair may open the link. */
   readonly #linkProxies: ReadonlyMap<readonly [string, string], LinkProxy>;
   readonly #partition = new Map<string, LinkMode>();
   readonly #clients: Cluster[] = [];
-  /** What every node last pushed of each group, by group. */
+  /** The replica states that the nodes last pushed, by Raft group. */
   readonly #replicaStates = new Map<string, ReplicaStates>();
   #observer: Promise<Cluster> | null = null;
 
@@ -94,7 +96,8 @@ export class TestCluster implements AsyncDisposable {
     if (useProxies)
       for (const from of ids)
         for (const to of ids) if (from !== to) cables.set([from, to], await LinkProxy.open(listen(to)));
-    // A node also tries the address that a member advertises, which would bypass a cut cable. So none listens there.
+    // A node also tries a member's advertised address, which would bypass the proxy. So advertise addresses where
+    // nothing listens.
     const unused = useProxies ? await findFreeAddresses(nodes) : [];
     const advertise = (id: string) => (useProxies ? ['--advertise', unused[ids.indexOf(id)] ?? ''] : []);
     const heartbeat_ms = Math.floor((election_ms ?? 0) / HEARTBEATS_PER_ELECTION);
@@ -103,7 +106,7 @@ export class TestCluster implements AsyncDisposable {
       const address = (to: string) =>
         [...cables].find(([ends]) => ends[0] === id && ends[1] === to)?.[1].address ?? listen(to);
       const peers = ids.map((to) => `${to}=${address(to)}`).join(',');
-      // Small segments: several of them in a few seconds.
+      // Use small log segments, so that a test fills several within seconds.
       const plan: RealNodeSettings = {
         id,
         listen: listen(id),
@@ -127,7 +130,7 @@ export class TestCluster implements AsyncDisposable {
     return new TestCluster(directory, new Map(created), cables);
   }
 
-  /** Starts a new node that joins the others, with the flags of the first one and these. Resolves when it listens. */
+  /** Starts a new node that joins the cluster, with the first node's flags plus `flags`. Resolves when it listens. */
   async join(id: string, flags: readonly string[] = []): Promise<void> {
     const [first] = this.nodes.values();
     const [listen = ''] = await findFreeAddresses(1);
@@ -145,17 +148,17 @@ export class TestCluster implements AsyncDisposable {
     return node;
   }
 
-  /** Starts these nodes, or all. Resolves when they listen. */
+  /** Starts the given nodes, or all nodes if none is given. Resolves when they listen. */
   async start(...ids: string[]): Promise<void> {
     await Promise.all(this.#selectNodes(ids).map((node) => node.start()));
   }
 
-  /** kill -9 for these nodes, or all, at the same time. */
+  /** Sends SIGKILL to the given nodes simultaneously, or to all nodes if none is given. */
   async kill(...ids: string[]): Promise<void> {
     await Promise.all(this.#selectNodes(ids).map((node) => node.kill()));
   }
 
-  /** SIGTERM. */
+  /** Stops a node gracefully with SIGTERM. */
   stop(id: string): Promise<NodeExit> {
     return this.node(id).stop();
   }
@@ -168,7 +171,7 @@ export class TestCluster implements AsyncDisposable {
     this.node(id).resume();
   }
 
-  /** Cuts all cables of a node to the others; clients still reach it. */
+  /** Partitions a node from all other nodes. Clients can still reach it. */
   partition(id: string, mode: Exclude<LinkMode, 'open'> = 'silent'): void {
     this.#partition.set(id, mode);
     this.#updateProxies();
@@ -179,7 +182,10 @@ export class TestCluster implements AsyncDisposable {
     this.#updateProxies();
   }
 
-  /** The node that leads `group`, agreed on by a majority of all nodes, counting only those that run and can be reached by the others. */
+  /**
+   * Waits for a leader of `group` that a majority of all nodes follow, ignoring paused and partitioned nodes. Returns
+   * its ID.
+   */
   async leader(group: string): Promise<string> {
     await this.#observe();
     let leader = '';
@@ -191,7 +197,7 @@ export class TestCluster implements AsyncDisposable {
     return leader;
   }
 
-  /** The state of a group's replica on one node, as it is now. */
+  /** Fetches the current state of a Raft group's replica on one node. */
   async replica(group: string, id: string): Promise<GroupState> {
     const observerClient = await this.#observe();
     const { value } = await observerClient.admin('status', {}, { node: id });
@@ -200,14 +206,14 @@ export class TestCluster implements AsyncDisposable {
     return state;
   }
 
-  /** A client of this cluster, closed with it. */
+  /** Connects a client, which is closed when the cluster is disposed. */
   async client(options: Partial<ConnectOptions> = {}): Promise<Cluster> {
     const client = await connect({ nodes: this.addresses, timeout_ms: 30_000, ...options });
     this.#clients.push(client);
     return client;
   }
 
-  /** What the nodes said last. */
+  /** Returns the last log lines of all nodes. */
   tail(): string {
     return [...this.nodes.values()].map((node) => node.tail()).join('\n');
   }
@@ -263,8 +269,8 @@ export class TestCluster implements AsyncDisposable {
 }
 
 /**
- * For a suite: returns what makes clusters. After each test they are ended, whatever came of it, and the nodes of one that failed tell
- * what they saw.
+ * Returns a cluster factory for a test suite. The clusters are disposed after each test, and a failed test prints their
+ * logs.
  */
 export function useClusters(): (options?: RealClusterOptions) => Promise<TestCluster> {
   const created: TestCluster[] = [];
@@ -281,13 +287,16 @@ export function useClusters(): (options?: RealClusterOptions) => Promise<TestClu
   };
 }
 
-/** A cluster that runs, and a client of it. */
+/** A running cluster and a client that is connected to it. */
 export interface SharedCluster {
   readonly cluster: TestCluster;
   readonly client: Cluster;
 }
 
-/** For a suite whose tests leave the cluster as it was, but for nodes that they ended: returns what gives the one for all of them. */
+/**
+ * Starts one cluster for a whole suite and returns its accessor. Tests must leave it unchanged, except that stopped
+ * nodes are restarted.
+ */
 export function useSharedCluster(options: RealClusterOptions = {}): () => SharedCluster {
   let running: SharedCluster | undefined;
   const getShared = () => {

@@ -1,4 +1,7 @@
-/** Drills that are not played. Two are in example.test.ts; `npm run drills` plays all that come with Concord. */
+/**
+ * Tests `concord drill` when it does not run the drill. example.test.ts runs two drills, and `npm run drills` runs all
+ * bundled ones.
+ */
 import { spawn } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -9,7 +12,7 @@ import { resolveConfigFile } from '../../tui/cluster/locate.js';
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const DRILL_DIRECTORY = join(dirname(resolveConfigFile(null)), 'drills');
 
-/** What `concord` says on standard output, and its exit code. */
+/** Runs `concord` and returns its exit code and stdout. */
 async function runCli(args: readonly string[]): Promise<{ code: unknown; text: string }> {
   const child = spawn(process.execPath, [CLI_PROGRAM, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
   const chunks: Buffer[] = [];

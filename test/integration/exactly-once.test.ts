@@ -1,10 +1,10 @@
-/** Nothing acknowledged is lost, nothing comes twice, everything keeps its order: real nodes, real kills, a client that never pauses. */
+/** Tests that no acknowledged message is lost, duplicated or reordered when real nodes fail under continuous load. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { type TestCluster, useClusters } from './cluster.js';
 import { EnqueueTraffic } from './traffic.js';
 
-/** Acknowledgements that have to come before and after each fault: a run with less traffic says nothing. */
+/** Number of acknowledged enqueues required before and after each fault, so that the test is meaningful. */
 const ACKS_PER_PHASE = 300;
 
 describe('exactly-once enqueues', function () {
@@ -18,7 +18,7 @@ describe('exactly-once enqueues', function () {
     return cluster;
   }
 
-  /** Ends the traffic and holds what comes out of the queue against what was answered. */
+  /** Stops the traffic and verifies the queue's contents against the responses. */
   async function stopAndVerify(cluster: TestCluster, traffic: EnqueueTraffic): Promise<void> {
     await traffic.stop();
     const count = await traffic.verify(await cluster.client());
@@ -87,7 +87,7 @@ describe('exactly-once enqueues', function () {
 
   it("never stores a definitely rejected message if the client's timeout is very short @long", async () => {
     const cluster = await startCluster();
-    // Most commands have time enough, those that meet an election do not.
+    // This timeout is enough for most commands, but not for those that run into an election.
     const traffic = new EnqueueTraffic(await cluster.client(), { timeout_ms: 100, window: 256 });
     for (let kills = 0; kills < 4; kills++) {
       await traffic.waitForAcks(ACKS_PER_PHASE);

@@ -1,4 +1,4 @@
-/** The example beside the page of the library, and the one on the page, as they are. */
+/** Runs the library's example service and the migration guide's example, unmodified. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,7 +12,7 @@ import { ChildProgram } from './program.js';
 const [EXAMPLE, CLI_PROGRAM, DRILLS] = ['protocol/client/example.mjs', 'dist/tui/main.js', 'configs/drills'].map(
   (path) => join(projectRoot(), path),
 ) as [string, string, string];
-/** Between two uploads, ms. */
+/** Interval between two uploads, in ms. */
 const UPLOAD_INTERVAL_MS = 300;
 
 describe('client library examples', function () {
@@ -25,7 +25,7 @@ describe('client library examples', function () {
 
   after(() => cluster?.close());
 
-  /** Starts the service, and resolves with where it listens. */
+  /** Starts the example service. Resolves, once it listens, to its process and to helpers for HTTP requests. */
   async function startService() {
     const program = new ChildProgram(EXAMPLE, cluster.addresses.join(), '0');
     await program.waitForOutput('http://');
@@ -97,7 +97,7 @@ describe('client library examples', function () {
     const [killed, restarted] = drill.lines.map((line) => JSON.parse(line).result);
     expect(killed).to.include({ drill: 'leader-killed', passed: true });
     expect(restarted).to.include({ drill: 'rolling-restart', passed: true });
-    // It was felt: else nothing was shown.
+    // The drill must have caused a noticeable outage, or this test would prove nothing.
     expect(killed.outages[0].ms).to.be.above(100);
     expect(readFileSync(junitFile, 'utf8')).to.include('<testsuite name="rolling-restart"');
     const recording = decodeRecording(readFileSync(join(cluster.folder, 'leader-killed.recording')), 'leader-killed');

@@ -1,4 +1,4 @@
-/** Fault injection on real nodes: what is broken on order is broken, everybody can see it, and it heals. */
+/** Tests fault injection on real nodes: each fault takes effect, appears in the node's status, and can be healed. */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -10,7 +10,7 @@ import { type TestCluster, useClusters, useSharedCluster } from './cluster.js';
 import { EnqueueTraffic } from './traffic.js';
 import { until } from './until.js';
 
-/** Acknowledgements that have to come during each fault. */
+/** Number of acknowledged enqueues required during each fault. */
 const ACKS_PER_FAULT = 200;
 
 describe('fault injection', function () {
@@ -26,7 +26,7 @@ describe('fault injection', function () {
     client = await cluster.client();
   }
 
-  /** Gives a node an order; what is in force there then. */
+  /** Sends a fault injection request to a node, and returns the faults that are then active on it. */
   async function sendFault(node: string, command: string, argument: object = {}): Promise<readonly Fault[]> {
     const { value } = await client.admin(command, argument, { node });
     return (value as { faults: readonly Fault[] }).faults;
@@ -40,7 +40,7 @@ describe('fault injection', function () {
     return (await client.admin('status', {}, { node })).value as NodeState;
   }
 
-  /** Resolves when all replicas of `s0` follow one leader and hold the same. */
+  /** Resolves when all replicas of `s0` have the same leader, term and log position. */
   async function waitForConvergence(): Promise<void> {
     await until('all replicas have converged', async () => {
       const states = await Promise.all([...cluster.nodes.keys()].map((id) => cluster.replica('s0', id)));
@@ -75,7 +75,8 @@ describe('fault injection', function () {
     };
     try {
       await executeLine('enqueue 1', handle.context, new AbortController().signal);
-      // A terminal that dialled a node before it listened was led there by another one: the first cut parts it from both.
+      // A connection that the CLI opened before a node listened may be proxied by the other node. The partition then
+      // breaks it, so retry.
       const first = () => executeLine('partition n1 | n2', handle.context, new AbortController().signal);
       await until('n1 and n2 are partitioned', async () => (await first()).ok);
       const lines = ['slow n1 5ms', 'slow n2 1ms --disk', 'lose n3 1%', 'fill n3'];
@@ -150,7 +151,7 @@ describe('fault injection', function () {
   });
 
   it('loses no acknowledged message in simulated power cuts of all nodes under load', async () => {
-    // Segments so small that the power also goes while one is being made or named.
+    // Use tiny log segments, so that power cuts also hit the creation and renaming of a segment.
     await startCluster({ flags: ['--faults-hold-writes', '--segment-bytes', '65536'] });
     const traffic = new EnqueueTraffic(await cluster.client());
     for (let cuts = 0; cuts < 3; cuts++) {
@@ -208,7 +209,7 @@ describe('fault injection', function () {
         `${oldLeader} has stepped down`,
         async () => (await cluster.replica('s0', oldLeader)).role !== 'leader',
       );
-      // As a cut cable, it closed nothing.
+      // Like a real partition, the fault closes no connection.
       expect((await statusOf(oldLeader)).members.map(({ connected }) => connected)).to.deep.equal([true, true, true]);
       const staleReplica = await cluster.replica('s0', oldLeader);
       await traffic.waitForAcks(ACKS_PER_FAULT);
@@ -220,7 +221,7 @@ describe('fault injection', function () {
     it('blocks new connections across a partition, and allows them soon after healing', async () => {
       const connected = async (id: string, peer: string) =>
         (await statusOf(id)).members.find((member) => member.id === peer)?.connected === true;
-      // Who dials does not, and who is dialled refuses: n1 dials n2, n2 dials n3.
+      // Covers both roles: the partitioned n2 rejects the connection from n1, and does not connect to n3.
       await sendFault('n2', 'partition', { peers: null, way: 'both' });
       await cluster.kill('n1', 'n3');
       await cluster.start('n1', 'n3');

@@ -1,6 +1,6 @@
 /**
- * A crowd that means no good, as a process of its own: connections that each send a bomb or garbage and come again. Told "on" or "off"
- * by its parent; answers "off" with how often it came.
+ * Child process that repeatedly opens connections and sends decode bombs or garbage. Its parent sends "on" or "off",
+ * and it responds to "off" with the number of connections made.
  */
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
@@ -12,7 +12,10 @@ const INTERVAL_MS = 100;
 
 const [host, port] = (process.argv[2] ?? '').split(':');
 const BOMB = createBomb();
-/** What they say, each connection its own: with and without hello, framed and not, bombs in every place that is decoded. */
+/**
+ * The payloads, one kind per connection: with and without a hello, framed and unframed, with a decode bomb at each
+ * decoded level.
+ */
 const PAYLOADS: readonly (() => Buffer)[] = [
   () => frameBytes(BOMB),
   () => Buffer.concat([helloFrame(), frameBytes(BOMB)]),
@@ -36,7 +39,7 @@ function sendPayload(index: number): void {
     socket.write(PAYLOADS[index % PAYLOADS.length]?.() ?? BOMB);
   });
   socket.resume();
-  // Whatever the node has made of it by then.
+  // Close the connection after one interval, however the node has reacted.
   setTimeout(() => socket.destroy(), INTERVAL_MS);
 }
 

@@ -1,4 +1,4 @@
-/** What strangers can do to a node: not end it, not fill it, not keep it from serving those who behave. */
+/** Tests that malicious input cannot crash a node, exhaust its memory, or keep it from serving other clients. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -23,10 +23,10 @@ const WELCOME = 2;
 const REFUSED = 3;
 const FAILURE = 22;
 
-/** Phases with the crowd, each after one without: what else happens on the machine meets both alike. */
+/** Number of flood phases. Each follows a quiet phase, so that other load on the machine affects both equally. */
 const PHASES = 6;
 const PHASE_MS = 1000;
-/** Memory that a crowd may cost a node, bytes: 64 connections with a frame each are 64 MiB at worst. */
+/** Maximum memory that the flood may cost a node, in bytes. 64 connections with one frame each take at most 64 MiB. */
 const MEMORY_BYTES_MAX = 200e6;
 
 describe('malicious input', () => {
@@ -43,7 +43,7 @@ describe('malicious input', () => {
     return { cluster, client, leader, address: cluster.node(leader).plan.listen };
   }
 
-  /** The very process that was there before still serves. */
+  /** Asserts that no node has restarted and that the cluster still serves requests. */
   async function expectUnharmed(cluster: TestCluster, client: Cluster, pids: readonly number[]): Promise<void> {
     expect([...cluster.nodes.values()].map(({ pid }) => pid)).to.deep.equal(pids);
     const id = await client.queue().enqueue('still there');
@@ -86,7 +86,7 @@ describe('malicious input', () => {
       const body = createBomb(kind);
       const { value: id } = await client.command('queue.enqueue', [body]);
       expect(id).to.equal(2 + nth);
-      // No value that JavaScript holds, so it arrives as its bytes.
+      // The body cannot be decoded into a JavaScript value, so it arrives as raw bytes.
       const message = await client.queue().dequeue();
       expect(message?.id).to.equal(id);
       expect(body.equals(message?.body as Buffer), kind).to.equal(true);
@@ -123,7 +123,7 @@ describe('malicious input', () => {
       const flooded: number[] = [];
       let connectionCount = 0;
       let memory_bytes = 0;
-      // What a cold process does first is not compared.
+      // Warm up the processes before measuring.
       await measureLatencies(client);
       const before_bytes = cluster.node(leader).memory_bytes;
       for (let phase = 0; phase < PHASES; phase++) {
@@ -135,7 +135,8 @@ describe('malicious input', () => {
       }
       expect(quiet.length, 'too little traffic').to.be.above(20 * PHASES);
       expect(flooded.length, 'too little traffic').to.be.above(20 * PHASES);
-      // 64 every 100 ms; less than half of it would say that the crowd itself was held up.
+      // The flood opens 64 connections every 100 ms. Less than half of that would mean that the flood itself was
+      // throttled.
       expect(connectionCount, 'too few flood connections').to.be.above(PHASES * 320);
       expect(median(flooded) / median(quiet), 'median latency').to.be.below(3);
       expect(memory_bytes - before_bytes).to.be.below(MEMORY_BYTES_MAX);
@@ -148,7 +149,7 @@ describe('malicious input', () => {
   });
 });
 
-/** Latencies of commands, one after the other, over a phase, ms. */
+/** Measures the latencies of sequential commands for one phase, in ms. */
 async function measureLatencies(client: Cluster): Promise<number[]> {
   const samples: number[] = [];
   for (const end = performance.now() + PHASE_MS; performance.now() < end; ) {
@@ -158,11 +159,11 @@ async function measureLatencies(client: Cluster): Promise<number[]> {
   return samples;
 }
 
-/** Sends the crowd away; resolves with how often it came. */
+/** Stops the flood, and resolves to the number of connections that it made. */
 async function stopFlood(flood: ChildProcess): Promise<number> {
   flood.send('off');
   const [connectionCount] = (await once(flood, 'message')) as [number];
-  // What it has left behind is closed by the node.
+  // Give the node time to close the remaining connections.
   await sleep(100);
   return connectionCount;
 }

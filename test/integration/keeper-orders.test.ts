@@ -1,4 +1,4 @@
-/** The keeper's orders, with real processes: what it does to a node when told, and what it refuses to do. */
+/** Tests the supervisor's node control commands on real processes, and the requests that it rejects. */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
@@ -98,7 +98,7 @@ describe('local cluster supervisor', () => {
   });
 
   describe('membership changes', () => {
-    /** What the stub of a node was told at its last start. */
+    /** Returns the arguments of a stub node's most recent start. */
     const startArguments = (id: string) => JSON.parse(readFileSync(join(cluster.data, id, 'arguments.json'), 'utf8'));
 
     it('starts an added node on the next free port with a join address, and includes it in later starts', async () => {

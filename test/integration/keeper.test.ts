@@ -1,4 +1,7 @@
-/** The keeper's promises, with real processes: who runs when, who stops whom, and what a killed process leaves behind. */
+/**
+ * Tests the supervisor's lifecycle on real processes: when it starts and stops nodes, and what remains after a process
+ * is killed.
+ */
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -16,7 +19,7 @@ import {
   waitForStates,
 } from './local-cluster.js';
 
-/** Says something to a local socket. Resolves with the lines of the answer when the other side has closed. */
+/** Sends text to a local socket. Resolves to the response lines once the other side has closed. */
 function exchange(path: string, request: string): Promise<string[]> {
   return new Promise((resolve) => {
     let received = '';
@@ -24,7 +27,7 @@ function exchange(path: string, request: string): Promise<string[]> {
     socket.on('data', (chunk) => {
       received += chunk;
     });
-    // The keeper may close before it has read all of what was said.
+    // The supervisor may close the socket before it has read the whole request.
     socket.on('error', () => {});
     socket.on('close', () => resolve(received.split('\n').filter((line) => line !== '')));
   });
@@ -127,7 +130,7 @@ describe('local cluster supervisor', () => {
       const restart = supervisor.control('restart', 'n1').catch((error: ConcordError) => error.code);
       await supervisor.detach();
       expect(cluster.nodes).to.have.length(0);
-      // On a slow machine the second half may have begun before the word to leave came: then it was stopped in the midst of it.
+      // On a slow machine, the node may already be starting when the client detaches. The start then fails instead.
       expect(await restart).to.be.oneOf(['STOPPING', 'START_FAILED']);
     });
 
@@ -204,7 +207,7 @@ describe('local cluster supervisor', () => {
   describe('on SIGTERM during startup', () => {
     it('exits, reports STOPPING to the client that started it, and releases the data directory', async () => {
       cluster.configure(['n1', 'n2', 'n3'], 300);
-      // A node that a dead keeper left, and that does not heed its end, keeps the next keeper busy before it listens.
+      // An orphaned node that ignores SIGTERM keeps the next supervisor busy before it listens.
       const data = join(cluster.data, 'n2');
       const signalMarker = join(data, 'asked');
       mkdirSync(data, { recursive: true });

@@ -1,4 +1,4 @@
-/** The `concord` executable by lines: real processes, pipes, signals and exit codes. */
+/** Tests the `concord` executable in line mode, with real processes, pipes, signals and exit codes. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -19,7 +19,7 @@ interface CliResult {
   readonly err: string;
 }
 
-/** Starts `concord` with these words. */
+/** Starts `concord` with the given arguments. */
 function startCli(...args: string[]): {
   child: ChildProcess;
   ended: Promise<CliResult>;
@@ -34,7 +34,7 @@ function startCli(...args: string[]): {
   child.stderr?.on('data', (chunk) => {
     err += chunk;
   });
-  // Whoever has left early does not read what is still sent to it.
+  // Ignore write errors, because a process that exits early does not read the rest of its input.
   child.stdin?.on('error', () => {});
   const ended = new Promise<CliResult>((resolve) => child.on('close', (code) => resolve({ code, out, err })));
   const waitForOutput = async (text: string) => {
@@ -43,14 +43,14 @@ function startCli(...args: string[]): {
   return { child, ended, waitForOutput };
 }
 
-/** Runs `concord` with this input to its end. */
+/** Runs `concord` with the given stdin until it exits. */
 function concord(input: string, ...args: string[]): Promise<CliResult> {
   const { child, ended } = startCli(...args);
   child.stdin?.end(input);
   return ended;
 }
 
-/** Runs a line of the shell, in which "$0" "$1" is `concord`. */
+/** Runs a shell command line in which `"$0" "$1"` invokes `concord`. */
 function shell(line: string): Promise<CliResult> {
   return new Promise((resolve) => {
     const child = execFile('sh', ['-c', line, process.execPath, CLI_PROGRAM], (_, out, err) =>
@@ -66,7 +66,7 @@ function parseReplies(out: string): Reply[] {
     .map((line) => JSON.parse(line) as Reply);
 }
 
-/** An address at which nobody listens. */
+/** Returns an address on which no process listens. */
 async function unusedAddress(): Promise<string> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -124,7 +124,7 @@ describe('line mode without a cluster', () => {
   });
 
   it('cancels the running command and exits with code 130 on SIGINT', async () => {
-    // Takes connections and says nothing.
+    // A server that accepts connections and never responds.
     const silent = createServer(() => {});
     await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve));
     const { port } = silent.address() as { port: number };

@@ -1,4 +1,4 @@
-/** Words for tests of the keeper: a cluster of stub nodes in a folder of its own, its terminals, and what runs for it. */
+/** Helpers for supervisor tests: a cluster of stub nodes in its own directory, its CLI clients, and its processes. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,27 +14,27 @@ import type { LocalNode, ProcessState, Supervisor } from '../../tui/cluster/type
 const STUB_NODE = fileURLToPath(new URL('./stub-node.js', import.meta.url));
 const STUB_CLI = fileURLToPath(new URL('./stub-terminal.js', import.meta.url));
 
-/** Longer than anything here takes on a busy machine; a test waits for conditions, not for this. */
+/** Timeout for a condition, in ms. Longer than any step takes on a busy machine. */
 const WAIT_TIMEOUT_MS = 30_000;
 
-/** Every node of a cluster of three as it is when all is well. */
+/** The node states of a healthy three-node cluster. */
 export const ALL_RUNNING = { n1: 'running', n2: 'running', n3: 'running' } as const;
 
-/** A process whose command line names a folder of the test. */
+/** A running process and its command line. */
 export interface ProcessInfo {
   readonly pid: number;
   readonly command: string;
 }
 
-/** Everything that a test started, and its end. */
+/** Owns every process and file that a supervisor test creates, and cleans them up. */
 export class LocalCluster implements AsyncDisposable {
-  /** The folder of this test: configuration, data, temporary files. */
+  /** The test's directory, which contains the configuration, the data and temporary files. */
   readonly home: string;
   readonly data: string;
   readonly config: string;
-  /** Of n1, n2, n3. */
+  /** The addresses of n1, n2 and n3. */
   readonly addresses: readonly string[];
-  /** Another one, for a node that comes later. */
+  /** A free address for a node that is added later. */
   readonly spareAddress: string;
   readonly #supervisors: Supervisor[] = [];
   readonly #cliProcesses: ChildProcess[] = [];
@@ -46,7 +46,8 @@ export class LocalCluster implements AsyncDisposable {
     this.spareAddress = addresses.at(-1) ?? '';
     this.data = join(home, 'data');
     this.config = join(home, 'cluster.yaml');
-    // Temporary folders of clusters are made in here: what is left of them can be seen, and nobody else's is touched.
+    // Redirect temporary clusters to this test's directory, so that leftovers are visible and other tests' files are
+    // untouched.
     Object.assign(process.env, { TMPDIR: home });
   }
 
@@ -57,14 +58,14 @@ export class LocalCluster implements AsyncDisposable {
     return cluster;
   }
 
-  /** Writes the configuration: these nodes at the addresses of this cluster, a fourth at the spare one. */
+  /** Writes the configuration file with the given nodes. A fourth node gets the spare address. */
   configure(ids: readonly string[], grace_ms = 5000, cluster = 'test'): void {
     const nodes = ids.map((id, i) => `  ${id}: ${this.addresses[i] ?? this.spareAddress}\n`).join('');
     const text = `version: 1\ncluster: ${cluster}\ndata: ./data\nnodes:\n${nodes}stop_grace_ms: ${grace_ms}\n`;
     writeFileSync(this.config, text);
   }
 
-  /** Makes the stub of a node misbehave from its next start on. */
+  /** Makes a stub node misbehave from its next start on. */
   setStubBehaviour(
     id: string,
     behaviour: 'stubborn' | 'refuses' | 'stranger' | 'removed' | 'throws' | 'silent' | '',
@@ -73,21 +74,21 @@ export class LocalCluster implements AsyncDisposable {
     writeFileSync(join(this.data, id, 'stub'), behaviour);
   }
 
-  /** Attaches a terminal of this process. */
+  /** Attaches this process to the supervisor as a client. */
   async attach(options: Partial<AttachOptions> = {}): Promise<Supervisor> {
     const supervisor = await attachOrStartSupervisor(this.#options(options));
     this.#supervisors.push(supervisor);
     return supervisor;
   }
 
-  /** Attaches and waits until all nodes run. */
+  /** Attaches to the supervisor and waits until all nodes are running. */
   async up(options: Partial<AttachOptions> = {}): Promise<Supervisor> {
     const supervisor = await this.attach(options);
     await waitForStates(supervisor, ALL_RUNNING);
     return supervisor;
   }
 
-  /** Starts a terminal in a process of its own, attached when this resolves. */
+  /** Starts a stub CLI client in its own process. Resolves when that client has attached. */
   async startCli(
     options: Partial<AttachOptions> = {},
   ): Promise<{ process: ChildProcess; nodes: LocalNode[]; cluster: string }> {
@@ -103,7 +104,7 @@ export class LocalCluster implements AsyncDisposable {
     return stopLocalCluster({ config: this.config });
   }
 
-  /** The keepers and nodes that run for this test. */
+  /** The supervisor and node processes that are running for this test. */
   get processes(): ProcessInfo[] {
     return listProcesses().filter(({ command }) => command.includes(`${this.home}/`) && !command.includes(STUB_CLI));
   }
@@ -116,7 +117,7 @@ export class LocalCluster implements AsyncDisposable {
     return this.processes.filter(({ command }) => command.includes(STUB_NODE) && command.includes('--keeper-fd'));
   }
 
-  /** Resolves when no process is left. */
+  /** Resolves when all supervisor and node processes of this test have exited. */
   async waitUntilStopped(): Promise<void> {
     await until('no process is left', () => this.processes.length === 0);
   }
@@ -124,12 +125,12 @@ export class LocalCluster implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     for (const terminal of this.#cliProcesses) terminal.kill('SIGKILL');
     await Promise.all(this.#supervisors.map((supervisor) => supervisor.detach()));
-    // Only after a failed test is anything left here; each of these has this test's own folder in its command line.
+    // Processes remain only after a failed test. Each of them has this test's own directory in its command line.
     for (const { pid } of [...this.supervisors, ...this.processes]) {
       try {
         process.kill(pid, 'SIGKILL');
       } catch {
-        // It ended by itself meanwhile.
+        // The process has already exited.
       }
     }
     await this.waitUntilStopped();
@@ -142,7 +143,7 @@ export class LocalCluster implements AsyncDisposable {
   }
 }
 
-/** Resolves when the nodes are in these states, as the keeper pushes them. */
+/** Resolves when the supervisor reports the given node states. */
 export async function waitForStates(
   supervisor: Supervisor,
   states: Readonly<Record<string, ProcessState>>,
@@ -156,14 +157,17 @@ export async function waitForStates(
   );
 }
 
-/** A node as the keeper last pushed it. */
+/** Returns a node's state as the supervisor last reported it. */
 export function nodeOf(supervisor: Supervisor, id: string): LocalNode {
   const match = supervisor.nodes.find((node) => node.id === id);
   if (match === undefined) throw new Error(`no node ${id}`);
   return match;
 }
 
-/** Resolves when the condition holds. @throws Error naming it when that does not come about */
+/**
+ * Polls until the condition is true.
+ *  @throws Error with the description if the wait times out
+ */
 export async function until(description: string | (() => string), condition: () => boolean): Promise<void> {
   const deadline = performance.now() + WAIT_TIMEOUT_MS;
   while (!condition()) {
@@ -173,7 +177,7 @@ export async function until(description: string | (() => string), condition: () 
   }
 }
 
-/** State of a process as the kernel has it: R, S, T (stopped), ... */
+/** Returns the kernel's state letter for a process, such as R, S or T (stopped). */
 export function kernelState(pid: number): string {
   const text = readFileSync(`/proc/${pid}/stat`, 'utf8');
   return text.slice(text.lastIndexOf(')') + 2)[0] ?? '';
@@ -190,7 +194,7 @@ function listProcesses(): ProcessInfo[] {
   });
 }
 
-/** Gives each test of a suite a cluster of its own, and ends everything that was started for it. */
+/** Creates a `LocalCluster` for each test of a suite, and cleans it up afterwards. */
 export function useLocalCluster(onCreated: (cluster: LocalCluster) => void): void {
   let cluster: LocalCluster;
   beforeEach(async () => {
@@ -202,7 +206,7 @@ export function useLocalCluster(onCreated: (cluster: LocalCluster) => void): voi
   });
 }
 
-/** The error that a promise ends in. */
+/** Asserts that a promise rejects with a `ConcordError` of the given code, and returns the error. */
 export async function expectRejection(promise: Promise<unknown>, code: ErrorCode): Promise<ConcordError> {
   const outcome = await promise.then(
     () => null,

@@ -1,4 +1,6 @@
-/** Locks on real processes: clients of their own at work while the leader is killed and a client sleeps through its lease. */
+/**
+ * Tests locks with real client processes while the leader is killed and a client is paused for longer than its lease.
+ */
 import { expect } from 'chai';
 import { runLockSoak, TTL_MS } from '../soak/locks.js';
 import { runStuckHolders } from '../soak/stuck.js';

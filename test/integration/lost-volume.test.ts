@@ -1,4 +1,4 @@
-/** Nodes that lose their data and are restarted with unchanged settings, as a supervisor does it. */
+/** Tests nodes that lose their data and are restarted with unchanged settings, as a process manager would do. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 /**
- * Runs the JavaScript examples of README.md and of the library's pages. An example that connects or starts a cluster is
- * a program of its own. The other examples of a page run in order as one program, with `cluster` already connected.
- * A comment `// Prints: TEXT` states a line that the program must print.
+ * Runs the JavaScript examples of README.md and of the library's pages. An example that connects or starts a cluster
+ * runs as a separate program. The other examples of a page run in order as one program, with `cluster` already
+ * connected. A comment `// Prints: TEXT` states a line that the program must print.
  */
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-/** The memory of a real node whose shards hold far more queue data than its `memory_budget`. */
+/** Tests the memory use of a real node whose shards hold far more queue data than its `memory_budget`. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/codec.js';
@@ -8,7 +8,7 @@ import { PeakUsage } from '../soak/memory.js';
 import { TestCluster } from './cluster.js';
 
 const BUDGET_BYTES = 16 * MIB;
-/** A node takes about 100 MB beside its budget, and 100 MB more while it writes or replays its log. */
+/** A node needs about 100 MB in addition to its budget, and 100 MB more while it writes or replays its log. */
 const OVERHEAD_BYTES = 220 * MIB;
 const QUEUES = Array.from({ length: 32 }, (_, i) => `q${i}`);
 const RESULT = encode(Buffer.alloc(60_000, 1));

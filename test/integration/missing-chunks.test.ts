@@ -1,4 +1,4 @@
-/** A backup of a cluster in which a file version names chunks that no node has. */
+/** Tests a backup of a cluster in which a file version refers to chunks that no node has. */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -16,7 +16,7 @@ describe('a backup with missing file chunks', () => {
     await cluster.start();
     const client = await cluster.client();
     const chunks = [Buffer.alloc(1 << 19, 1), Buffer.alloc(10, 2)];
-    // The content of the first file is the index of the second.
+    // The content of the first file equals the chunk index of the second file.
     await client.files.put('a', Buffer.concat(chunks.map((chunk) => createHash('sha256').update(chunk).digest())));
     await client.files.put('b', Buffer.concat(chunks));
     // The leader assumes that a node which does not respond has the chunks.

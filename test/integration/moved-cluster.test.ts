@@ -1,4 +1,4 @@
-/** What a local cluster holds goes to several machines with its folders: as configs/README.md says. */
+/** Tests the documented procedure for moving a local cluster's data directories to other machines. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Every relative link in the pages of an installed package leads to a file of that package. */
+/** Tests that every relative link in the documentation of an installed package points to a file of that package. */
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ const DIRECTORIES = ['.github', 'configs', 'node', 'protocol', 'test', 'tui'];
 
 const listFiles = (directory: string) => readdirSync(directory, { recursive: true, encoding: 'utf8' });
 
-/** The targets of a page's relative links, as paths from `root`, without anchors. */
+/** Returns the targets of a page's relative links, as paths from `root` without anchors. */
 function findLinkTargets(root: string, page: string): string[] {
   const prose = readFileSync(join(root, page), 'utf8').replace(/^```.*?^```|`[^`\n]*`/gms, '');
   const links = prose.matchAll(/(?:\]\(|^\[[^\]]+\]: |(?:href|src)=")(?![a-z]+:)([^)#\s"]+)/gm);
@@ -38,7 +38,7 @@ describe('documentation links in installed packages', () => {
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
   it('has no dead links in the concord package', () => {
-    // npm packs a copy with only the pages and their links' targets. In the repository it would rebuild dist/.
+    // Pack a copy with only the pages and their link targets, because `npm pack` in the repository would rebuild dist/.
     const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
     const pages = DIRECTORIES.filter((name) => existsSync(join(ROOT, name)))
       .flatMap((name) => listFiles(join(ROOT, name)).map((path) => join(name, path)))

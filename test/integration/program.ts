@@ -1,12 +1,12 @@
-/** Programs of users: what they write, as a process of its own. */
+/** Runs a Node.js program as a child process and captures its output. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { until } from './until.js';
 
-/** The library, as a program imports it. */
+/** Path of the client library's entry point, for test programs to import. */
 export const LIBRARY_PATH = fileURLToPath(new URL('../../protocol/client/index.js', import.meta.url));
 
-/** They must not outlive this process. */
+/** Running child processes, which are killed when this process exits. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');
@@ -14,13 +14,13 @@ process.on('exit', () => {
 
 export class ChildProgram {
   readonly process: ChildProcess;
-  /** Its exit code; null when a signal has ended it. */
+  /** Resolves to the exit code, or to null if a signal ended the process. */
   readonly ended: Promise<number | null>;
-  /** What it has written, and what it has complained about. */
+  /** Everything that the process has written to stdout so far. */
   stdout = '';
   stderr = '';
 
-  /** `words`: what Node is told to run. */
+  /** `args` are the arguments for the `node` executable. */
   constructor(...args: readonly string[]) {
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     running.add(child);
@@ -39,7 +39,7 @@ export class ChildProgram {
     });
   }
 
-  /** One that has the library's `connect`, and `compute(ms)`, during which its loop does nothing else. */
+  /** Runs source text that can use the library's `connect`, and `compute(ms)` to block the event loop. */
   static fromSource(text: string): ChildProgram {
     return new ChildProgram('--input-type=module', '--eval', `${createPrelude(LIBRARY_PATH)}\n${text}`);
   }
@@ -48,19 +48,19 @@ export class ChildProgram {
     return this.stdout.split('\n').filter((line) => line !== '');
   }
 
-  /** Waits until it has written that. */
+  /** Waits until stdout contains `expected`. */
   async waitForOutput(expected: string): Promise<void> {
     const describeOutput = () => JSON.stringify([this.stdout, this.stderr]);
     await until(`the program prints ${expected}`, () => this.stdout.includes(expected), describeOutput);
   }
 }
 
-/** Keeps the loop busy for so long. It sleeps where programs compute: the loop stands still alike, and other tests have the processor. */
+/** Blocks the event loop like CPU-bound code would, but sleeps, so that other tests can use the CPU. */
 export const blockEventLoop = (ms: number): void => {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 };
 
-/** What programs begin with. */
+/** Returns source text that imports `connect` and defines `compute`, for the start of a test program. */
 export function createPrelude(library: string): string {
   return `import { connect } from ${JSON.stringify(library)};
 const compute = ${blockEventLoop.toString()};`;

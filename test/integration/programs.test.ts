@@ -1,4 +1,4 @@
-/** What programs may rely on that compute, stand still, are bundled, and end. */
+/** Tests the library's guarantees for applications that block the event loop, are paused, are bundled, or exit. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -7,7 +7,7 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { ChildProgram, createPrelude, LIBRARY_PATH } from './program.js';
 
-/** Of a session: a busy machine may keep a thread waiting for half a second. */
+/** Session TTL, in ms. It allows for a busy machine that delays a thread by half a second. */
 const TTL_MS = 3000;
 
 describe('an application process that uses the library', () => {
@@ -50,7 +50,7 @@ describe('an application process that uses the library', () => {
       await runBundled('module.mjs', { format: 'esm' }),
       await runBundled('common.cjs', { format: 'cjs' }),
     ];
-    // They end by themselves: the thread that keeps the session is no reason to go on.
+    // The programs exit on their own, because the keepalive thread does not keep a process alive.
     expect(await Promise.all(programs.map(({ ended }) => ended))).to.deep.equal([0, 0, 0]);
     const expected = { lines: ['false held'], complaints: '' };
     expect(programs.map(({ lines, stderr }) => ({ lines, complaints: stderr }))).to.deep.equal([
@@ -117,7 +117,7 @@ describe('an application process that uses the library', () => {
     await client.queue('short').produceMany(Array.from({ length: 600 }, (_, i) => i));
     const done: string[] = [];
     for (let round = 0; round < 4; round++) {
-      // Acknowledgements wait for others then, and what is enqueued is under way.
+      // This process exits while acks are still being batched and enqueues are in flight.
       const shortLived = ChildProgram.fromSource(`import { writeSync } from 'node:fs';
         const cluster = await connect(${connectOptions()});
         let left = 150;

@@ -1,20 +1,19 @@
-/** A connection that sends bytes as they are, for whoever does not keep to the protocol; and the bytes that hurt. */
+/** Sends raw bytes to a node, for tests that violate the protocol, and builds malicious payloads. */
 import { connect, type Socket } from 'node:net';
 import { decode, encode } from '../../protocol/codec.js';
 import { type Message, messageToArray } from '../../protocol/messages.js';
 import { hello as greeting } from '../unit/greetings.js';
 
-/** A bomb's size, bytes. */
 const BOMB_BYTES = 256 << 10;
 
 /**
- * arrays: array in array in array, each said to hold as many items as bytes are left, for which a codec makes room before it looks
- * further; maps: the same of maps; deep: arrays of one item, as many in each other as there are bytes; lies: arrays of more items than
- * there can be.
+ * Kinds of MessagePack decode bombs. `arrays`: nested arrays that each claim as many items as bytes remain, which a
+ * decoder would preallocate. `maps`: nested maps with the same kind of claim. `deep`: single-item arrays, nested once
+ * per byte. `lies`: arrays that claim more items than can exist.
  */
 export const BOMB_KINDS = ['arrays', 'maps', 'deep', 'lies'] as const;
 
-/** 256 KiB that end the process of whoever decodes them in good faith. */
+/** Creates a 256 KiB payload that crashes a process which decodes it without validation. */
 export function createBomb(kind: (typeof BOMB_KINDS)[number] = 'arrays'): Buffer {
   if (kind === 'deep') return Buffer.alloc(BOMB_BYTES, 0x91);
   const bytes = Buffer.alloc(BOMB_BYTES, kind === 'maps' ? 0xdf : 0xdd);
@@ -25,36 +24,36 @@ export function createBomb(kind: (typeof BOMB_KINDS)[number] = 'arrays'): Buffer
   return bytes;
 }
 
-/** A body with its length before it. */
+/** Prefixes a body with its length. */
 export function frameBytes(body: Buffer): Buffer {
   const length = Buffer.alloc(4);
   length.writeUInt32BE(body.length);
   return Buffer.concat([length, body]);
 }
 
-/** A message as it travels. */
+/** Encodes a message as a wire frame. */
 export function frameMessage(message: Message): Buffer {
   return frameBytes(encode(messageToArray(message)));
 }
 
-/** The hello of a client. */
+/** Encodes a client's hello frame. */
 export function helloFrame(): Buffer {
   return frameMessage(greeting({ id: 'stranger' }));
 }
 
-/** Sends these bytes, and resolves with all messages that came back until the node closed the connection. */
+/** Sends raw bytes, and resolves to all messages received until the node closes the connection. */
 export async function sendUntilClosed(address: string, ...bytes: readonly Buffer[]): Promise<unknown[][]> {
   const socket = openSocket(address);
   const received: Buffer[] = [];
   socket.on('data', (chunk) => received.push(chunk));
-  // A node that has closed does not take the rest.
+  // Ignore write errors, because the node may close the connection before it has read everything.
   socket.on('error', () => {});
   for (const chunk of bytes) socket.write(chunk);
   await new Promise((resolve) => socket.on('close', resolve));
   return [...decodeFrames(Buffer.concat(received))];
 }
 
-/** Sends these bytes, and resolves with the first message that `wanted` takes. */
+/** Sends raw bytes, and resolves to the first received message that matches the predicate. */
 export async function sendAndAwait(
   address: string,
   bytes: readonly Buffer[],

@@ -1,4 +1,4 @@
-/** One real node: a process of `concord-node`, what it says, and what can be done to it. */
+/** Controls one real `concord-node` process and reads its log. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,45 +9,48 @@ import { until } from './until.js';
 const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 const TAIL_LINES = 40;
 
-/** What a node is started with. */
+/** The settings with which a test starts a node. */
 export interface RealNodeSettings {
   readonly id: string;
   readonly listen: string;
-  /** Its own folder. */
+  /** The node's data directory. */
   readonly data: string;
   readonly cluster: string;
-  /** Where it finds every first member: "n1=127.0.0.1:7101,..."; or, of one that joins, any member: "127.0.0.1:7101". */
+  /**
+   * All initial members, as "n1=127.0.0.1:7101,...". For a joining node, the address of any member, as
+   * "127.0.0.1:7101".
+   */
   readonly peers: string;
-  /** Further flags. */
+  /** Additional `concord-node` flags. */
   readonly flags: readonly string[];
-  /** Flags of Node itself, besides those that every node gets. */
+  /** Node.js runtime flags, in addition to those that every node gets. */
   readonly runtime: readonly string[];
-  /** The program, where it is that of another release. */
+  /** Path of the node's executable, to run another release. Default: this build. */
   readonly main?: string;
 }
 
-/** The end of a process. */
+/** How a node process exited. */
 export interface NodeExit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
   readonly stderr: string;
 }
 
-/** A line of a node's log: what happened, with its facts. */
+/** A line of a node's log: the event name and its fields. */
 export interface NodeLogLine {
-  /** ISO 8601. */
+  /** Timestamp in ISO 8601 format. */
   readonly time: string;
   readonly msg: string;
   readonly [field: string]: unknown;
 }
 
-/** Nodes that run: they must not outlive this process, whatever ends it. */
+/** Running node processes, which are killed when this process exits. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');
 });
 
-/** A node that can be started, stopped and mistreated. */
+/** A node process that tests can start, stop, kill and pause. */
 export class RealNode {
   readonly plan: RealNodeSettings;
   #child: ChildProcess | null = null;
@@ -67,23 +70,26 @@ export class RealNode {
     return this.#child?.pid ?? 0;
   }
 
-  /** Runs and is not paused. */
+  /** True if the process is running and not paused. */
   get isActive(): boolean {
     return this.#child !== null && !this.#isPaused;
   }
 
-  /** The end of the process that was started last. */
+  /** Resolves when the most recently started process exits. */
   get ended(): Promise<NodeExit> {
     return this.#ended;
   }
 
-  /** Starts it; resolves when it listens. @throws Error with what it said when it ends instead */
+  /**
+   * Starts the node and resolves when it listens.
+   *  @throws Error with the node's stderr if it exits instead
+   */
   async start(plan: Partial<RealNodeSettings> = {}): Promise<void> {
     if (this.#child !== null) throw new Error(`${this.id} is already running`);
     const { id, listen, data, cluster, peers, flags, runtime, main = NODE_PROGRAM } = { ...this.plan, ...plan };
     const args = ['--id', id, '--listen', listen, '--data', data, '--cluster', cluster, ...flags];
     args.push(peers.includes('=') ? '--peers' : '--join', peers);
-    // The end of the fourth descriptor tells the node that this process is gone.
+    // The node exits when descriptor 3 closes, which happens when this process dies.
     const child = spawn(process.execPath, [...heapFlags(null), ...runtime, main, ...args, '--keeper-fd', '3'], {
       env: nodeEnvironment(),
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
@@ -111,20 +117,23 @@ export class RealNode {
     if (outcome !== undefined) throw new Error(`${id} exited with code ${outcome.code}: ${outcome.stderr}`);
   }
 
-  /** Starts it, to see how it ends by itself. @throws Error when it does not */
+  /**
+   * Starts a node that is expected to exit, and returns how it exited.
+   *  @throws Error if it keeps running
+   */
   async startExpectingExit(plan: Partial<RealNodeSettings> = {}): Promise<NodeExit> {
     await this.start(plan).catch(() => {});
     await until(`${this.id} exits on its own`, () => this.#child === null);
     return this.#ended;
   }
 
-  /** As kill -9. Resolves when it is gone. */
+  /** Sends SIGKILL and resolves when the process has exited. */
   kill(): Promise<NodeExit> {
     this.#child?.kill('SIGKILL');
     return this.#ended;
   }
 
-  /** Asks it to stop. Resolves when it is gone. */
+  /** Sends SIGTERM and resolves when the process has exited. */
   stop(): Promise<NodeExit> {
     this.#child?.kill('SIGTERM');
     return this.#ended;
@@ -140,25 +149,25 @@ export class RealNode {
     this.#child?.kill('SIGCONT');
   }
 
-  /** Memory of its own, bytes: what it allocated, without files that are mapped. */
+  /** The process's anonymous resident memory in bytes, which excludes mapped files. */
   get memory_bytes(): number {
     const status = readFileSync(`/proc/${this.pid}/status`, 'utf8');
     return Number(/^RssAnon:\s+(\d+) kB/m.exec(status)?.[1]) * 1024;
   }
 
-  /** Its log over all its lives, as far as it is written. */
+  /** Reads the complete lines of the node's log, across all its restarts. */
   log(): NodeLogLine[] {
     let text = '';
     try {
       text = readFileSync(join(this.plan.data, 'node.log'), 'utf8');
     } catch {
-      // It never came so far, or its folder is gone.
+      // The node has not created its log yet, or its data directory was deleted.
     }
     const lines = text.split('\n').filter((line) => line.endsWith('}'));
     return lines.map((line) => JSON.parse(line) as NodeLogLine);
   }
 
-  /** What it said last, for a test that failed. */
+  /** Formats the node's state and last log lines, for the output of a failed test. */
   tail(): string {
     const lines = this.log()
       .slice(-TAIL_LINES)

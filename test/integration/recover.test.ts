@@ -1,4 +1,4 @@
-/** `concord-node recover` on the data directories of real nodes that were killed. */
+/** Tests `concord-node recover` on the data directories of real nodes that were killed. */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
@@ -20,7 +20,7 @@ import { until } from './until.js';
 const peekBodies = async (client: Cluster, queue: string) =>
   (await client.queue(queue).peek({ n: 100 })).map(({ body }) => body);
 
-/** Waits until these nodes have applied all that the leaders have. */
+/** Waits until the given nodes have applied everything that the leaders of `groups` have applied. */
 async function waitForReplication(
   cluster: TestCluster,
   groups: readonly string[],
@@ -33,7 +33,7 @@ async function waitForReplication(
   }
 }
 
-/** Calls `change` with each file in the directory that contains `text`, and with the offset of each occurrence. */
+/** Calls `change` for each occurrence of `text` in the directory's files, and writes the changed files back. */
 function corruptFiles(directory: string, text: string, change: (bytes: Buffer, at: number) => void): void {
   let occurrences = 0;
   for (const name of readdirSync(directory)) {
@@ -107,7 +107,7 @@ describe('recovery from a lost majority @long', function () {
     corruptFiles(join(directory, mostRecent, 'files'), 'the first file', flipBit);
     corruptFiles(join(directory, 'n3', 'files'), 'the second file', flipBit);
 
-    /** Recovers from n3 and from a changed copy of the best directory. */
+    /** Recovers from n3 and from a modified copy of the most up-to-date data directory. */
     const recover = async (change: (copy: string) => unknown) => {
       await runBash(directory, `rm -rf copy; cp -a ${mostRecent} copy`);
       await change(join(directory, 'copy'));
@@ -236,7 +236,7 @@ describe('recovery from a lost majority @long', function () {
     const { code, err } = await runBash(cluster.directory, 'rm -r n1/base; concord-node recover --output r.backup n1');
     expect(code, err).to.equal(0);
     await withRestoredNode(cluster.directory, 'r.backup', async (after) => {
-      // The last dequeue may be unconfirmed, and is then delivered again.
+      // The last dequeue may be unconfirmed, in which case its message is redelivered.
       const remaining: number[] = [];
       while (remaining.length < 60) {
         const body = (await after.queue<Buffer>().dequeue())?.body ?? Buffer.of(0);

@@ -1,4 +1,4 @@
-/** What a released version stored: its data folder opens, and the cluster goes on from there. */
+/** Tests that data directories, backups and recordings of released versions still load and serve their contents. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
@@ -20,7 +20,7 @@ import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
 import { expectRejection } from './local-cluster.js';
 import { runBash } from './shell.js';
 
-/** Of the local clusters whose data folders are kept: three nodes, of which two are a majority. */
+/** The members of the local clusters whose data directories are archived. Two of the three nodes are a majority. */
 const MEMBERS = new Map([
   ['n1', '127.0.0.1:7101'],
   ['n2', '127.0.0.1:7102'],
@@ -204,7 +204,7 @@ function fixturePath(name: string): string {
   return join(projectRoot(), 'test/released', name);
 }
 
-/** The cluster that stored the archive of that release, opened before the tests around this call; two of its nodes. */
+/** Registers hooks that run two nodes on a release's archived data directories for the enclosing suite. */
 function useArchivedCluster(release: string): { readonly cluster: Cluster } {
   return clusterFixture(MEMBERS, STARTED_MEMBERS, async (directory) => {
     execFileSync('tar', [
@@ -217,7 +217,7 @@ function useArchivedCluster(release: string): { readonly cluster: Cluster } {
   });
 }
 
-/** A one-node cluster, restored from the backup of that release before the tests around this call. */
+/** Registers hooks that run a single node, restored from a release's backup, for the enclosing suite. */
 function useRestoredCluster(release: string): { readonly cluster: Cluster } {
   const [id, address] = ['n1', '127.0.0.1:7101'];
   return clusterFixture(new Map([[id, address]]), [id], async (directory, env) => {
@@ -227,7 +227,9 @@ function useRestoredCluster(release: string): { readonly cluster: Cluster } {
   });
 }
 
-/** A one-node cluster, recovered from one data directory of that release before the tests around this call. */
+/**
+ * Registers hooks that run a single node, recovered from one of a release's data directories, for the enclosing suite.
+ */
 function useRecoveredCluster(release: string): { readonly cluster: Cluster } {
   const [id, address] = ['n1', '127.0.0.1:7101'];
   return clusterFixture(new Map([[id, address]]), [id], async (directory, env) => {
@@ -240,7 +242,7 @@ function useRecoveredCluster(release: string): { readonly cluster: Cluster } {
   });
 }
 
-/** Runs the `started` members on free ports. `fill` creates their data directories as `<folder>/local/<id>`. */
+/** Runs the `started` members on free ports. `fill` creates their data directories as `<directory>/local/<id>`. */
 function clusterFixture(
   members: ReadonlyMap<string, string>,
   started: readonly string[],
@@ -275,7 +277,7 @@ function clusterFixture(
   };
 }
 
-/** A node over its folder, as `concord-node` would run it. */
+/** Creates an in-process node on a data directory, configured as `concord-node` would run it. */
 function createNode(env: Environment, members: ReadonlyMap<string, string>, id: string, data: string): NodeRunner {
   const fatal = (error: Error) => {
     throw error;
@@ -298,7 +300,7 @@ function createNode(env: Environment, members: ReadonlyMap<string, string>, id: 
   return new NodeRunner(env, options, { event: () => {}, onListening: () => {}, onListenError: fatal, fatal });
 }
 
-/** The network with other addresses than those that its users name. */
+/** Wraps a network so that it translates addresses through the given map. */
 function remapAddresses(network: Network, addresses: ReadonlyMap<string, string>): Network {
   const translate = (address: string) => addresses.get(address) ?? address;
   return {

@@ -1,4 +1,6 @@
-/** The certificate of a cluster is renewed while a program works: nothing of its fails, and whoever has only the old key is no node any more. */
+/**
+ * Tests renewing a cluster's certificate under load: no client request fails, and the old key no longer authenticates.
+ */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,13 +29,13 @@ describe('concord certs renew', () => {
   const oldFiles = createSelfSigned(TLS_NAME);
   let directory: string;
   let cluster: TestCluster;
-  /** Shows the certificate of a node. */
+  /** A client that authenticates with the nodes' original certificate. */
   let root: Cluster;
 
   const envWith = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(parseCredentials(files)) });
   const fetchPemFiles = async (via: Cluster, node: string) =>
     (await via.admin('certificate', {}, { node })).value as PemFiles;
-  /** Another secret, as the word `user` draws it, below those that the user has in his file. */
+  /** Issues another secret, as the `user` command does, and appends it to the user's secret file. */
   const issueSecret = async (user: string, permissions: string) => {
     const rights = parsePermissions(permissions.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
@@ -76,7 +78,7 @@ describe('concord certs renew', () => {
       return jobs;
     })();
 
-    // Once all trust the new certificate, programs get secrets for it.
+    // Once all nodes trust the new certificate, applications get secrets for it.
     const onTrusted = () => renewOwnSecret(operator, join(directory, 'ann'));
     expect(await renewCertificate(operator, TLS_NAME, false, onTrusted)).to.deep.equal({
       members: ['n1', 'n2'],
@@ -88,7 +90,7 @@ describe('concord certs renew', () => {
     expect((await fetchPemFiles(operator, 'n1')).cert).to.equal(oldFiles.cert);
     await issueSecret('worker', 'write queue=jobs');
 
-    // One node shows it, then somebody pulls the plug of the terminal.
+    // Simulate a renewal that is interrupted after one node has started to present the new certificate.
     const files = await fetchPemFiles(operator, 'n2');
     const next = findNewestCertificate([files]);
     if (next === null) throw new Error('no new certificate was found');
@@ -98,7 +100,7 @@ describe('concord certs renew', () => {
     await later.queue('jobs').produce('with either secret');
 
     expect(await renewCertificate(operator, TLS_NAME, true, onTrusted)).to.have.property('step', 'forget');
-    // Said once more, it changes nothing, and does not report a renewal.
+    // Repeating the command changes nothing and does not report a renewal.
     expect(
       (await expectRejection(renewCertificate(operator, TLS_NAME, true, onTrusted), 'INVALID')).message,
     ).to.contain('key was not changed');
@@ -108,7 +110,7 @@ describe('concord certs renew', () => {
     const jobs = (await load) + 1;
     expect(await (await connectAs('worker')).queue('jobs').size()).to.equal(jobs);
 
-    // Whoever has the old key is out, also if he was in.
+    // A client with the old key is locked out, even if it was already connected.
     await until('the client with the old key is disconnected', () => root.members.every(({ connected }) => !connected));
     await expectRejection(cluster.client({ env: envWith(oldFiles), timeout_ms: 500 }), 'UNREACHABLE');
   });

@@ -1,4 +1,7 @@
-/** What a node does whose data was damaged while it was down: it puts that aside, has no vote, refills from the others, and votes again. */
+/**
+ * Tests a real node whose data is corrupted while it is down: it quarantines the data, resyncs from its peers, and only
+ * then votes again.
+ */
 import { closeSync, cpSync, openSync, readdirSync, readSync, renameSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -8,10 +11,10 @@ import { type TestCluster, useClusters } from './cluster.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';
 
-/** Checkpoints after every 128 KiB, and no more than half a MiB of log. */
+/** Flags for small log and memory budgets, so that checkpoints and log compaction happen early. */
 const SMALL_BUDGET_FLAGS = ['--segment-bytes', '262144', '--log-budget', '1048576', '--memory-budget', '1048576'];
 const BODY = 'x'.repeat(10_000);
-/** More than the log keeps. */
+/** Enough messages to exceed the log budget. */
 const MESSAGE_COUNT = 200;
 
 interface LogRow {
@@ -20,7 +23,7 @@ interface LogRow {
   readonly command: string;
 }
 
-/** More than the log keeps. */
+/** Enqueues more data than the log retains. */
 async function fillQueue(client: Cluster): Promise<void> {
   const queue = client.queue();
   for (let i = 0; i < MESSAGE_COUNT; i += 20)
@@ -43,7 +46,7 @@ describe('repair of a real node with corrupt data', () => {
     return (await client.admin('status', {}, { node: id })).value as NodeState;
   }
 
-  /** What the node says it has put aside, since its folder was made. */
+  /** Lists the directories that the node has quarantined. */
   const listQuarantined = (id: string) =>
     readdirSync(cluster.node(id).plan.data)
       .filter((name) => name.includes('.damaged-'))
@@ -53,7 +56,9 @@ describe('repair of a real node with corrupt data', () => {
     await until(`${id} has written a checkpoint`, async () => ((await state(id)).groups['s0']?.checkpoint ?? 0) > 0);
   }
 
-  /** It refills, and is one like all others: with it, the cluster does without any of the others. */
+  /**
+   * Waits until the node is repaired, then checks that the cluster keeps working with it when another node is killed.
+   */
   async function expectRecovery(id: string): Promise<void> {
     await until(`${id} is repaired`, async () => {
       const { repair, groups } = await state(id);
@@ -67,11 +72,13 @@ describe('repair of a real node with corrupt data', () => {
     expect(first?.body).to.match(/^\d+ x/);
   }
 
-  /** The node is down. It is started, and told that n2 is not there: it cannot begin before n2 is. */
+  /**
+   * Starts the stopped node while n2 is down, asserts that it reports the corruption and waits for n2, then starts n2.
+   */
   async function expectWaitingForRepair(id: string, ...corruptions: readonly Damage[]): Promise<void> {
     await cluster.kill('n2');
     await cluster.node(id).start();
-    // A node that finds the damage after its start closes its connections and restarts within the process.
+    // A node that detects corruption after starting closes its connections and restarts within the same process.
     const awaitedPeers = async () => (await state(id).catch(() => undefined))?.repair?.unheard.join();
     await until(`${id} waits for n2`, async () => (await awaitedPeers()) === 'n2');
     const { repair, groups } = await state(id);
@@ -104,9 +111,9 @@ describe('repair of a real node with corrupt data', () => {
     await waitForCheckpoint('n3');
     await until('n3 has deleted its first log segment', () => !/\/0+1\.log$/.test(listSegments(node)[0] ?? ''));
     await cluster.kill('n3');
-    // Inside a body, so that the row is whole but not what was written.
+    // Corrupt a message body, so that the row stays well-formed but its content is wrong.
     expect(corruptPages(join(node.plan.data, 'base', 'data.mdb'), Buffer.from('xxxxxxxx'))).to.be.above(0);
-    // Only the checkpoint, which is gone, stood in for the beginning of the log: that is of no use without it.
+    // The log is quarantined too, because it is useless without the checkpoint that replaced its first entries.
     await expectWaitingForRepair(
       'n3',
       { part: 'base', aside: 'base.damaged-1' },
@@ -127,7 +134,7 @@ describe('repair of a real node with corrupt data', () => {
     const path = join(node.plan.data, 'base', 'data.mdb');
     for (let at = 0.02; at < 1; at += 0.02) flipBitAt(path, at);
     let starts = 0;
-    // A node takes part before it has read its rows, so it may come to the damage after its start.
+    // A node joins before it has read its rows, so it may detect the corruption only after starting.
     await until('n3 has quarantined its state store', async () => {
       if (node.pid === 0) {
         expect(++starts, 'starts').to.be.at.most(10);
@@ -176,7 +183,7 @@ describe('a single node with corrupt data', () => {
   });
 });
 
-/** The segments of a node that hold something, oldest first. */
+/** Lists the paths of a node's log segments, oldest first. */
 function listSegments({ plan }: RealNode): string[] {
   const directory = join(plan.data, 'log');
   return readdirSync(directory)
@@ -185,12 +192,12 @@ function listSegments({ plan }: RealNode): string[] {
     .map((name) => join(directory, name));
 }
 
-/** Turns over a bit at a share of a file. */
+/** Flips one bit at the given fraction of a file's length. */
 function flipBitAt(path: string, fraction: number): void {
   modifyByte(path, Math.floor(statSync(path).size * fraction), (byte) => byte ^ 4);
 }
 
-/** Turns over a bit in every place where these bytes stand first in a page; tells how many. */
+/** Flips a bit in the first occurrence of `pattern` in each page of a file. Returns the number of pages changed. */
 function corruptPages(path: string, pattern: Buffer): number {
   const page = 4096;
   const fd = openSync(path, 'r+');
@@ -218,7 +225,7 @@ describe('a member whose missing log entries were compacted', () => {
   const createCluster = useClusters();
 
   it('receives a snapshot, which both it and the leader report', async () => {
-    // Nobody else leads meanwhile, however busy the machine is: who has lost the lead tells nothing of what it sent.
+    // Use a long election timeout, because a leader that is replaced on a busy machine would not report the snapshot.
     const cluster = await createCluster({ flags: SMALL_BUDGET_FLAGS, election_ms: 60_000 });
     await cluster.start();
     const client = await cluster.client();
@@ -230,7 +237,7 @@ describe('a member whose missing log entries were compacted', () => {
     await fillQueue(client);
     await until('the leader has compacted its log', async () => (await state(sender)).first > 1);
     const rows = (await client.admin('log', { group: 's0', count: 5, from: 1 }, { node: sender })).value as LogRow[];
-    // It may stand alone: a checkpoint of the newest entry leaves none behind it.
+    // This may be the only row, because a checkpoint of the newest entry leaves no entries after it.
     expect(rows[0]?.kind).to.equal('released');
     expect(rows[0]?.command).to.match(
       new RegExp(`^entries up to ${rows[0]?.index} were compacted; the checkpoint at \\d+ replaces them$`),
@@ -253,16 +260,16 @@ describe('a member whose missing log entries were compacted', () => {
 describe('a member whose data directory was copied while it ran', () => {
   const createCluster = useClusters();
 
-  /** Its folder as it is at one moment, as a snapshot of its machine has it. */
+  /** Copies a node's data directory as of one instant, like a snapshot of its machine. */
   function copyDataDirectory(node: RealNode, target: string): void {
     node.pause();
-    // The lock of a running node is a socket.
+    // Skip the lock file, which is a socket while the node runs.
     cpSync(node.plan.data, target, { recursive: true, filter: (path) => !path.endsWith('.lock') });
     node.resume();
   }
 
   it('resyncs after the copy is restored, because the leader knows what it had acknowledged since', async () => {
-    // Nobody else leads meanwhile, however busy the machine is: who has lost the lead knows nothing of that.
+    // Use a long election timeout, because a new leader would not know what the node had acknowledged.
     const cluster = await createCluster({ election_ms: 60_000 });
     await cluster.start();
     const client = await cluster.client();

@@ -1,10 +1,10 @@
-/** A cluster of one real node that begins with a backup. */
+/** Helpers for tests that restore a backup into a single real node. */
 import { join } from 'node:path';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { RealNode } from './real-node.js';
 
-/** Restores `<folder>/<backup>`, calls `use` with a client, and kills the node. */
+/** Restores `<directory>/<backup>`, calls `use` with a client, and then kills the node. */
 export async function withRestoredNode(directory: string, backup: string, use: (client: Cluster) => Promise<void>) {
   const [listen = ''] = await findFreeAddresses(1);
   const [data, flags] = [join(directory, `${backup}.data`), ['--from', join(directory, backup)]];
@@ -18,7 +18,7 @@ export async function withRestoredNode(directory: string, backup: string, use: (
   }
 }
 
-/** For each shard, the name of a queue in it. */
+/** Maps each shard to the name of a queue in that shard. */
 export function queuesByShard(client: Cluster): Map<string, string> {
   return new Map(Array.from({ length: 200 }, (_, i) => [client.groupOf(`q${i}`), `q${i}`]));
 }

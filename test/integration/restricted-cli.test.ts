@@ -1,4 +1,4 @@
-/** The CLI as a user with narrow permissions, and what real nodes write into their audit logs. */
+/** Tests the CLI as a user with limited permissions, and the audit logs of real nodes. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
@@ -13,7 +13,7 @@ describe('a cluster with restricted users @long', () => {
   let teamSecret: string;
   let adminSecret: string;
 
-  /** Runs commands in one terminal, and returns its JSON output. */
+  /** Runs commands in one CLI process with the given secret, and returns their JSON replies. */
   function run(
     secret: string,
     ...lines: string[]

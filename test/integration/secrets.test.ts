@@ -1,4 +1,7 @@
-/** Secrets against a real node: reconnects while the secret is unreadable, every mode of the CLI, and a dying with-lock. */
+/**
+ * Tests secrets against a real node: reconnecting while the secret is unreadable, every CLI mode, and a killed
+ * `with-lock`.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** Runs shell command lines in which `concord` and `concord-node` are the programs of this build. */
+/** Runs shell command lines in which `concord` and `concord-node` invoke the executables of this build. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 

@@ -1,4 +1,4 @@
-/** Recovery from bugs on real nodes, with the commands that the manual gives. */
+/** Tests recovery from software bugs on real nodes, using the commands from the manual. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

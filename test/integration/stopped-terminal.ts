@@ -1,4 +1,4 @@
-/** A terminal with nodes of its own, in a pseudo-terminal, stopped as Ctrl-Z or a debugger would; and what the cluster does meanwhile. */
+/** Measures a cluster's throughput while the TUI that started it is stopped, as by Ctrl-Z or a debugger. */
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,23 +11,23 @@ import { until } from './until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const WINDOW_MS = 500;
-/** Commands under way at once. */
+/** Number of concurrent commands. */
 const WORKERS = 64;
 
-/** Acknowledged commands a second, window by window. */
+/** Acknowledged commands per second, for each measurement window. */
 export interface ThroughputSamples {
-  /** While the terminal ran: before it was stopped, and after. */
+  /** The windows in which the TUI was running, before and after it was stopped. */
   readonly running: readonly number[];
   readonly stopped: readonly number[];
 }
 
-/** Starts the real terminal with a temporary cluster, loads the cluster, stops the terminal for `stopped_ms`, lets it go on for a while. */
+/** Starts the TUI with a temporary cluster under load, stops the TUI for `stopped_ms`, and then resumes it. */
 export async function measureStoppedTui(stopped_ms: number): Promise<ThroughputSamples> {
   const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
   const terminal = pty.spawn(process.execPath, [CLI_PROGRAM, '--temp'], {
     cols: 120,
     rows: 40,
-    // With CI set, even to nothing, the screen would not be drawn.
+    // Ink does not render if `CI` is set to anything but "false", even to an empty string.
     env: { ...process.env, TMPDIR: directory, TERM: 'xterm-256color', CI: 'false' },
   });
   let renderedBytes = 0;
@@ -58,7 +58,7 @@ export async function measureStoppedTui(stopped_ms: number): Promise<ThroughputS
     return { running: [...before, ...after], stopped };
   } finally {
     const pids = findLogLines(directory, 'starting').map(({ pid }) => Number(pid));
-    // Its keeper stops the nodes when their last terminal is gone, and removes their folder.
+    // The supervisor stops the nodes and deletes their directory when its last client is gone.
     terminal.kill('SIGKILL');
     await until(
       'all processes have exited',
@@ -72,9 +72,9 @@ export function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
 }
 
-/** Puts messages in and takes them out again, as fast as it goes: a queue that only grows has a limit. */
+/** Enqueues and dequeues as fast as possible. It also dequeues because a queue's size is limited. */
 class QueueLoad {
-  /** Commands that were answered. */
+  /** The number of completed commands. */
   completed = 0;
   #stopped = false;
   readonly #workers: readonly Promise<void>[];
@@ -83,7 +83,10 @@ class QueueLoad {
     this.#workers = Array.from({ length: WORKERS }, () => this.#work(client));
   }
 
-  /** @throws ConcordError when a command failed */
+  /**
+   * Stops the load and waits for its pending commands.
+   *  @throws ConcordError if a command failed
+   */
   async stop(): Promise<void> {
     this.#stopped = true;
     await Promise.all(this.#workers);
@@ -110,7 +113,7 @@ async function measureThroughput(load: QueueLoad, duration_ms: number): Promise<
   return samples;
 }
 
-/** The lines of that kind in the logs of all nodes in the folder of the temporary cluster. */
+/** Returns the log lines with the given message from all nodes of the temporary cluster. */
 function findLogLines(directory: string, msg: string): NodeLogLine[] {
   return readdirSync(directory, { recursive: true, encoding: 'utf8' })
     .filter((path) => path.endsWith('node.log'))

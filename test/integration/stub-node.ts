@@ -1,6 +1,6 @@
 /**
- * A node as its keeper sees it, without a cluster inside: takes the flags, listens, says that it is ready, stops when asked or when
- * its keeper is gone. A word in <data>/stub makes it misbehave.
+ * A stub node for supervisor tests. It accepts the node flags, listens, reports that it is ready, and exits on SIGTERM
+ * or when the supervisor is gone. A keyword in the file `<data>/stub` makes it misbehave.
  */
 import { existsSync, readFileSync, writeFileSync, writeSync } from 'node:fs';
 import { createServer, Socket } from 'node:net';
@@ -14,7 +14,7 @@ const { values } = parseArgs({
     peers: { type: 'string' },
     join: { type: 'string' },
     ...{ faults: { type: 'boolean' }, 'faults-hold-writes': { type: 'boolean' } },
-    // A temporary cluster without a configuration has this one setting.
+    // The only setting that a temporary cluster without a configuration file passes.
     'cache-flush-ms': { type: 'string' },
   },
 });

@@ -1,4 +1,7 @@
-/** A terminal without a screen, as a process that a test can kill: attaches, prints one line of what it sees, stays. */
+/**
+ * A stub CLI client that tests can kill. It attaches to the supervisor, prints the cluster and its nodes as one JSON
+ * line, and keeps running.
+ */
 import { attachOrStartSupervisor } from '../../tui/cluster/attach.js';
 
 const supervisor = await attachOrStartSupervisor(JSON.parse(process.argv[2] ?? '{}'));

@@ -1,4 +1,7 @@
-/** `concord with-lock` without a cluster: a lock that is never lost, and the program in the arguments. Prints its own pid first. */
+/**
+ * A stub of `concord with-lock` without a cluster. It prints its process ID, then runs its arguments under a lock that
+ * is never lost.
+ */
 import { shouldOutliveTerminal } from '../../tui/terminal/nohup.js';
 import { runGuarded } from '../../tui/with-lock/guarded.js';
 import { ignoreSignals, onDirectSignals } from '../../tui/with-lock/signals.js';

@@ -1,4 +1,4 @@
-/** Clusters for the tests of programs: real, and gone with whoever has started them. */
+/** Tests the public `startTestCluster` API: real nodes that stop when the process that started them exits. */
 import { readFileSync } from 'node:fs';
 import { connect as dial } from 'node:net';
 import { join } from 'node:path';

@@ -1,14 +1,16 @@
-/** Traces of real nodes: they add up to what the client has waited, and name whoever held the command up. */
+/**
+ * Tests request traces on real nodes: the spans add up to the client's latency and identify what delayed the request.
+ */
 import { expect } from 'chai';
 import type { CallOptions, Cluster, NodeState } from '../../protocol/client/index.js';
 import { useSharedCluster } from './cluster.js';
 
-/** How long what is slow takes, ms: far more than anything else does here, also on a busy machine. */
+/** The injected delay, in ms. Far longer than any other step, even on a busy machine. */
 const SLOW_MS = 400;
 
 type TracedCall = (client: Cluster, options: CallOptions) => Promise<unknown>;
 
-/** Commands that need the disks of a majority. */
+/** Commands that wait for a disk sync on a majority of nodes. */
 const DISK_BOUND_CALLS: Record<string, TracedCall> = {
   enqueue: (client, options) => client.queue().enqueue(5, options),
   dequeue: (client, options) => client.queue().dequeue(options),
@@ -19,7 +21,7 @@ const DISK_BOUND_CALLS: Record<string, TracedCall> = {
   cas: (client, options) => client.cache().cas('town', undefined, 'Ulm', { ...options, node: 'n1' }),
 };
 
-/** Commands that need only a word of the others. */
+/** Requests that wait only for a network round trip to other nodes. */
 const NETWORK_BOUND_CALLS: Record<string, TracedCall> = {
   size: (client, options) => client.queue().size(options),
   peek: (client, options) => client.queue('jobs').peek(options),
@@ -30,7 +32,7 @@ const NETWORK_BOUND_CALLS: Record<string, TracedCall> = {
 
 describe('request traces on real nodes', function () {
   this.timeout(60_000);
-  // A majority of two is both of them, whoever leads.
+  // With two nodes, a majority always includes both, whichever one leads.
   const shared = useSharedCluster({ nodes: 2, flags: ['--faults'], election_ms: null });
 
   async function runTraced(run: TracedCall, caller = shared().client): Promise<string> {
@@ -40,12 +42,12 @@ describe('request traces on real nodes', function () {
     const waited = performance.now() - startedAt;
     const { text, spans } = await trace.report();
     const sum = spans.reduce((all, { us, waited: isOwn }) => all + (isOwn ? us / 1000 : 0), 0);
-    // Half a millisecond: what lies between two looks at the clock.
+    // Allow half a millisecond for the gap between the test's and the trace's clock readings.
     expect(sum, text).to.be.closeTo(waited, waited * 0.05 + 0.5);
     return text;
   }
 
-  /** Runs `act` while the disk of a node is slow, or what it sends. */
+  /** Runs `act` while a node's disk is slow, or its outgoing links if `disk` is false. */
   async function whileSlow(node: string, disk: boolean, act: () => Promise<void>): Promise<void> {
     const sendFault = (command: string, argument: object) =>
       shared().client.admin(command, { peers: null, ...argument }, { node });

@@ -1,27 +1,30 @@
-/** Numbered messages: a client that never stops enqueuing, and the judgement of what comes out of the queue. */
+/** Continuously enqueues numbered messages, and verifies the queue's contents against the responses. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { until } from './until.js';
 
-/** Between two looks at what may be sent, ms: thousands of messages a second, and processors left for the nodes that start meanwhile. */
+/**
+ * Interval for refilling the send window, in ms. Allows thousands of messages per second and leaves CPU time for
+ * starting nodes.
+ */
 const SEND_INTERVAL_MS = 10;
-/** Dequeues under way at once while the queue is emptied. */
+/** Number of concurrent dequeues while the queue is drained. */
 const DRAIN_WINDOW = 256;
 
 export interface TrafficOptions {
-  /** Commands under way at once. Default 64. */
+  /** Maximum number of enqueues in flight. Default: 64. */
   readonly window?: number;
-  /** Time that each command is allowed, ms. Default 30,000: longer than any fault lasts. */
+  /** Timeout of each enqueue, in ms. Default: 30,000, which is longer than any fault lasts. */
   readonly timeout_ms?: number;
 }
 
-/** Enqueues 1, 2, 3, ... from when it is made until `stop`. */
+/** Enqueues the numbers 1, 2, 3 and so on, from construction until `stop` is called. */
 export class EnqueueTraffic {
-  /** Id of the message, by acknowledged number. */
+  /** Maps each acknowledged number to its message ID. */
   readonly acknowledged = new Map<number, number>();
-  /** What was answered instead, by number: a definite error or not. */
+  /** Maps each number whose enqueue failed to the error, which can be definite or indefinite. */
   readonly failed = new Map<number, ConcordError>();
   readonly #client: Cluster;
   readonly #window: number;
@@ -40,14 +43,14 @@ export class EnqueueTraffic {
     return this.#sent;
   }
 
-  /** Resolves when so many more have been acknowledged: the cluster works. */
+  /** Resolves when `count` more enqueues have been acknowledged. */
   async waitForAcks(count: number): Promise<void> {
     const target = this.acknowledged.size + count;
     const isReached = () => this.acknowledged.size >= target;
     await until(`${count} more acknowledgements`, isReached, () => `(${this.#describeProgress()})`);
   }
 
-  /** Sends no more; resolves when all that was sent has been answered. */
+  /** Stops sending, and resolves when all pending enqueues have completed. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await until(
@@ -58,8 +61,9 @@ export class EnqueueTraffic {
   }
 
   /**
-   * Empties the queue and holds it against what was answered: each acknowledged number comes out exactly once, under the id that it was
-   * given; one whose fate was left open at most once; one that was refused never; all in order. Returns how many came out.
+   * Drains the queue and verifies it: an acknowledged number appears exactly once with its reported ID, a number with
+   * an indefinite error at most once, a definitely rejected number never, and all in order. Returns the number of
+   * messages.
    */
   async verify(consumer: Cluster): Promise<number> {
     const messages = await drain(consumer);
@@ -96,7 +100,7 @@ export class EnqueueTraffic {
 
   #recordFailure(number: number, error: ConcordError): void {
     this.failed.set(number, error);
-    // The test is over, most likely in vain.
+    // The client was closed, so the test has ended, most likely with a failure.
     if (error.code === 'CLOSED') this.#isStopped = true;
   }
 
@@ -116,7 +120,7 @@ export class EnqueueTraffic {
   }
 }
 
-/** Takes out everything that is in the queue, in order. */
+/** Dequeues all messages, in order. */
 async function drain(client: Cluster): Promise<{ id: number; body: unknown }[]> {
   const queue = client.queue();
   const messages: { id: number; body: unknown }[] = [];

@@ -1,4 +1,4 @@
-/** Data directories on which release 0.2.0 could not start (test/unstartable). This release opens them with all data. */
+/** Tests that data directories on which release 0.2.0 could not start now open with all their data. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -45,7 +45,7 @@ describe('data on which release 0.2.0 could not start', () => {
     return JSON.parse(readFileSync(join(directory, id, 'identity.json'), 'utf8'));
   }
 
-  /** Starts the nodes in this process. The addresses that they have stored are mapped to free ports. */
+  /** Starts the nodes in this process, with their stored addresses mapped to free ports. */
   async function start(members = new Map(Object.entries(identityOf('n1').addresses))): Promise<Cluster> {
     const free = await findFreeAddresses(members.size);
     const stored = [...members.values()];
@@ -92,7 +92,10 @@ describe('data on which release 0.2.0 could not start', () => {
     expect(await text(cluster.files.get('notes.txt'))).to.equal('text');
   }
 
-  /** Each shard switches to the new apply rules with its next command, and rejects `queue.peek` until it has. */
+  /**
+   * Waits until a queue's shard has switched to the new apply rules. It switches with its next command, and rejects
+   * `queue.peek` until then.
+   */
   async function waitForRulesSwitch(cluster: Cluster, name: string): Promise<void> {
     for (;;)
       try {
@@ -105,7 +108,8 @@ describe('data on which release 0.2.0 could not start', () => {
   }
 
   async function expectUnreadableRows(cluster: Cluster): Promise<void> {
-    // The message with priority 10 becomes deliverable at the switch, which waits until all members have met.
+    // The message with priority 10 becomes deliverable when the rules switch, which requires all members to have
+    // connected.
     let job = await cluster.queue('jobs').dequeue();
     for (let i = 0; i < 100 && job === undefined; i++) job = await cluster.queue('jobs').dequeue({ wait_ms: 200 });
     expect(job?.body).to.equal(1);

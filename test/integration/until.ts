@@ -1,11 +1,14 @@
-/** Waiting for a condition: what tests with real processes do instead of sleeping. */
+/** Waits for a condition, for tests with real processes that would otherwise sleep. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Longer than anything that is waited for takes on a busy machine. */
+/** Default timeout for a condition, in ms. Longer than any step takes on a busy machine. */
 const WAIT_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 5;
 
-/** Resolves when the condition holds. @throws Error that says what was waited for, and how things stood, when it does not come about */
+/**
+ * Polls until the condition is true.
+ *  @throws Error with the description and the current state if the wait times out
+ */
 export async function until(
   description: string,
   condition: () => boolean | Promise<boolean>,

@@ -1,4 +1,4 @@
-/** Programs that log in: each may do what an operator has allowed it, and nothing else. */
+/** Tests user authentication and permissions on real nodes: each client may do only what an operator has allowed. */
 
 import net from 'node:net';
 import { expect } from 'chai';
@@ -18,14 +18,14 @@ import { expectRejection } from './local-cluster.js';
 import { blockEventLoop } from './program.js';
 import { until } from './until.js';
 
-/** What a client says first. */
+/** Builds a client's hello message with the given secret. */
 function createHello(secret: string): MessageOf<'hello'> {
   const rest = { incarnation: '', bootstrapped: false, address: '', features: [], recorded: '', as_of: 0, to: '' };
   const protocol = PROTOCOL_VERSION;
   return { kind: 'hello', protocol, cluster: '', role: 'client', id: 'raw', auth: Buffer.from(secret), ...rest };
 }
 
-/** What a node says to that: `welcome`, or why not. */
+/** Sends a hello and resolves to 'welcome', or to the reason for the rejection. */
 function sendHello(env: Env, address: string, hello: MessageOf<'hello'>): Promise<string> {
   return new Promise((resolve) => {
     dial(env, address, hello, {
@@ -40,7 +40,7 @@ function sendHello(env: Env, address: string, hello: MessageOf<'hello'>): Promis
 }
 
 describe('user authentication and permissions', () => {
-  // As in certificates.test.ts.
+  // A three-node cluster with TLS, shared by all tests.
 
   let tlsCluster: CertifiedCluster;
   let cluster: TestCluster;
@@ -116,7 +116,7 @@ describe('user authentication and permissions', () => {
   it("never accepts a user's secret as a node's credential", async () => {
     const secret = await createUser('impostor', 'operate');
     const env = { ...realEnv(), network: new SecretNetwork(secret) };
-    // The first connection finds out whom it talks to.
+    // The first connection discovers the cluster's certificate.
     await (await cluster.client({ env })).close();
     const hello = { ...createHello(secret), role: 'peer', id: 'n2', cluster: 'test' };
     expect(await sendHello(env, cluster.addresses[0] ?? '', hello)).to.match(
@@ -154,7 +154,7 @@ describe('user authentication and permissions', () => {
       replay.on('data', (chunk) => parts.push(chunk)).on('error', () => {});
       replay.once('close', () => resolve(Buffer.concat(parts)));
     });
-    // An alert is all that there is behind the beginning of TLS: nobody was welcomed.
+    // The node sends only the start of the TLS handshake and an alert, so the replay was not accepted.
     expect(response.length).to.be.below(2000);
     recordingProxy.close();
   });
@@ -162,7 +162,7 @@ describe('user authentication and permissions', () => {
   it('keeps admitting users during a flood of idle connections', async () => {
     const client = await cluster.client({ secret: await createUser('late', 'write all') });
     const address = cluster.addresses[0] ?? '';
-    // From an address at which no member is: those may have as many as they need.
+    // Connect from an address that no member uses, because member addresses are exempt from the limit.
     const idleSockets = Array.from({ length: 100 }, () =>
       net.connect({ ...parseAddress(address), localAddress: '127.0.0.9' }).on('error', () => {}),
     );

@@ -1,4 +1,4 @@
-/** A program under a lock at a terminal, started by a shell: the keyboard and job control treat it like any other program. */
+/** Tests that keyboard signals and shell job control work for a program under `with-lock` as for any other program. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,14 +11,14 @@ import { until } from './until.js';
 
 const WITH_LOCK = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
 
-/** Tells of each SIGINT, and ends with the line that it reads. */
+/** Script that prints a line for each SIGINT, and exits after it has read and printed one input line. */
 const READER_SCRIPT = 'trap "echo caught INT" INT; echo ready; while ! read x; do :; done; echo "read: $x"';
 
 function childrenOf(pid: number): string[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
 }
 
-/** One of these processes does not run until it is told to go on. */
+/** Returns true if any of these processes is stopped. */
 function isStopped(pids: readonly string[]): boolean {
   return pids.some((pid) => / T /.test(readFileSync(`/proc/${pid}/stat`, 'utf8')));
 }
@@ -38,7 +38,7 @@ describe('with-lock in an interactive shell', () => {
     try {
       shell.kill('SIGKILL');
     } catch {
-      // It has ended already.
+      // The shell has already exited.
     }
   });
 
@@ -55,7 +55,7 @@ describe('with-lock in an interactive shell', () => {
   };
   const startProgram = async () => {
     shell.write(`'${process.execPath}' '${WITH_LOCK}' sh -c '${READER_SCRIPT}'\r`);
-    // The shell echoes the command.
+    // Match the start of a line, because the shell also echoes the command.
     await waitForOutput('\nready');
     return Number(/with-lock (\d+)/.exec(output)?.[1]);
   };
@@ -116,7 +116,7 @@ describe('with-lock in an interactive shell', () => {
     const pid = await startProgram();
     process.kill(pid, 'SIGTSTP');
     await waitForPrompt();
-    // It stops a moment after with-lock, and would read what is typed until then.
+    // The program stops shortly after with-lock, and would consume any input typed until then.
     await until('the program is stopped', () => isStopped(childrenOf(pid)));
     shell.write('fg\r');
     shell.write('line\r');

@@ -1,4 +1,4 @@
-/** The watchdog ends the program when `with-lock` cannot. Real processes, and a stub for the lock. */
+/** Tests that the watchdog kills the program if `with-lock` cannot. Uses real processes and a stub lock. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
@@ -7,7 +7,10 @@ import { readProcFile } from '../../tui/proc-text.js';
 import { until } from './until.js';
 
 const STUB = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
-/** Ignores SIGTERM, and has descendants without the mark, without a parent, and in another session. Prints all pids. */
+/**
+ * Script that prints its process IDs and starts two hard-to-kill descendants: one ignores SIGTERM and has an empty
+ * environment, the other is orphaned in another session.
+ */
 const STUBBORN_SCRIPT = [
   `env -i /bin/sh -c 'trap "" TERM; exec /bin/sleep 100' & a=$!`,
   'b=$(setsid sleep 100 >/dev/null 2>&1 & echo $!)',
@@ -27,7 +30,10 @@ const STUBBORN_SCRIPT = [
       .filter((pid) => readProcFile(`${pid}/comm`) === 'lock-watchdog\n')
       .map(Number);
 
-  /** `safeFor_ms`: for how long the stub claims that its lock cannot expire. Its --kill-after is 5 s. */
+  /**
+   * Runs a script under the stub, whose `--kill-after` is 5 s. `safeFor_ms` is how long the stub claims that its lock
+   * cannot expire.
+   */
   async function start(script: string, safeFor_ms: number): Promise<void> {
     const env = { ...process.env, SAFE_FOR_MS: `${safeFor_ms}` };
     child = spawn(process.execPath, [STUB, 'sh', '-c', script], { env, detached: true });

@@ -1,4 +1,4 @@
-/** `concord with-lock` as a person runs it: a program under a lock of a real cluster, its exit code, its fence, and its end by a loss. */
+/** Tests `concord with-lock` against a real cluster: exit codes, the fencing token, signals and lock loss. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,7 +33,6 @@ describe('concord with-lock', () => {
     rmSync(home, { recursive: true });
   });
 
-  /** Starts `concord with-lock`. */
   function startWithLock(...cliArgs: string[]): { child: ChildProcess; ended: Promise<WithLockResult> } {
     const args = [CLI_PROGRAM, 'with-lock', '--connect', nodes.addresses.join(), ...cliArgs];
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
@@ -52,7 +51,7 @@ describe('concord with-lock', () => {
   const run = (...cliArgs: string[]) => startWithLock(...cliArgs).ended;
   const file = (name: string) => join(home, name);
   const exists = (name: string) => existsSync(file(name));
-  /** A script that says in a file that it runs, and goes on until it is told to end, or for half a minute. */
+  /** Builds a script that creates a marker file and then runs until it is signalled, or for 30 s. */
   const longRunningScript = (name: string, prefix = '') =>
     `${prefix} echo up > '${file(name)}'; i=0; while [ $i -lt 1500 ]; do sleep 0.02; i=$((i+1)); done`;
   const countHolders = async (lock: string) => {
@@ -114,7 +113,7 @@ describe('concord with-lock', () => {
     await cluster.command('lock.revoke', ['three', 0]);
     const { code, err } = await ended;
     expect(code).to.equal(1);
-    // All that the program started is ended with it: a shell may tell so first.
+    // The program's children are terminated too, which the shell may report first.
     expect(err).to.match(/^(?:Terminated\n)?error LOCK_LOST: .+\n$/);
     expect(exists('term')).to.equal(true);
     const fence = readFileSync(file('fence'), 'utf8').trim();
@@ -158,7 +157,7 @@ describe('concord with-lock', () => {
   });
 
   it('exits with code 3 without a cluster and 2 on misuse, and does not start the program', async () => {
-    // Nothing can listen there.
+    // No process can listen on port 0.
     const unreachable = await run('--connect', '127.0.0.1:0', '--timeout', '300ms', 'k', '--', 'touch', file('never'));
     expect(unreachable).to.include({ code: 3, out: '' });
     expect(unreachable.err).to.contain('UNREACHABLE');

@@ -1,6 +1,6 @@
 /**
- * The checking client: a program that keeps using queues, keys, a lock and a file while its cluster fails, and records
- * what was acknowledged. Its parent controls it over IPC (checking-client.ts).
+ * The checking client: a process that keeps using queues, a key, a lock and a file while its cluster fails, and records
+ * what was acknowledged. Its parent controls it over IPC, through `CheckingClient`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
@@ -11,9 +11,9 @@ const QUEUE_COUNT = 64;
 const PROBE_INTERVAL_MS = 500;
 const CALL_OPTIONS = { timeout_ms: 5000 } as const;
 
-/** Repeats one durable call with a rising number until the audit. */
+/** Repeats one durable call with an increasing number until the audit starts. */
 class Probe {
-  /** The numbers 1 to `acknowledged` have all been acknowledged. */
+  /** The calls with numbers 1 to `acknowledged` have all been acknowledged. */
   acknowledged = 0;
   longestStall_ms = 0;
   readonly finished: Promise<void>;
@@ -67,7 +67,7 @@ function allProbes(): Probe[] {
   return Object.values(probes ?? {}).flat();
 }
 
-/** Resolves with the time until every probe has finished the call that it was stalled in. */
+/** Waits until every probe has completed its current call, and resolves with the elapsed time in ms. */
 async function awaitService(): Promise<number> {
   const start = performance.now();
   const before = new Map(allProbes().map((probe) => [probe, probe.acknowledged]));

@@ -1,4 +1,4 @@
-/** Controls the checking client (checker.ts), which runs on a machine of its own. */
+/** Controls the checking client process, which runs on its own simulated machine. */
 import type { ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
 import { DIST_DIRECTORY, type SimulatedMachine } from './machine.js';
@@ -11,12 +11,12 @@ export type CheckerRequest =
   | { readonly kind: 'await-service' }
   | { readonly kind: 'audit' };
 
-/** What the cluster holds at the end, compared with what it acknowledged. */
+/** A comparison of the cluster's final data with the writes that it acknowledged. */
 export interface AuditResult {
   readonly acknowledged: number;
   readonly lost: number;
   readonly duplicated: number;
-  /** Grants of the lock whose fencing token was not higher than all earlier ones. */
+  /** The number of lock grants whose fencing token was not higher than all earlier tokens. */
   readonly reusedTokens: number;
   /** True if the key and the file have the last acknowledged values. */
   readonly isCurrent: boolean;
@@ -34,17 +34,17 @@ export class CheckingClient {
     this.#process.stderr?.pipe(process.stderr, { end: false });
   }
 
-  /** Starts the load, or moves it to another cluster. Resolves when every kind of call has succeeded. */
+  /** Starts the load, or moves it to another cluster. Resolves once every kind of call has succeeded. */
   connect(nodes: readonly string[], secret: string): Promise<number> {
     return this.#sendRequest({ kind: 'connect', nodes, secret });
   }
 
-  /** Resolves with the milliseconds until every queue, the key, the file and the lock have accepted a call. */
+  /** Resolves with the time in ms until every queue, the key, the file and the lock have each accepted a call. */
   awaitService(): Promise<number> {
     return this.#sendRequest({ kind: 'await-service' });
   }
 
-  /** Ends the load and reads everything back. */
+  /** Stops the load, reads all data back, and compares it with the acknowledged writes. */
   audit(): Promise<AuditResult> {
     return this.#sendRequest({ kind: 'audit' });
   }

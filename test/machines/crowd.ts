@@ -1,4 +1,7 @@
-/** Many clients that come at once, as after a power cut in another room. Who is turned away comes again a little later, as the client library does. */
+/**
+ * Connects many clients simultaneously, as happens when their machines restart after a power failure. A rejected client
+ * retries after a short delay, like the client library.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import { dial } from '../../protocol/connection.js';
@@ -11,13 +14,13 @@ const [count = '0', ...addresses] = process.argv.slice(2);
 const secrets = (process.env['SECRETS'] ?? '').split(' ');
 const RETRY_DELAY_MS = 1000;
 
-// What vouches for the nodes is found out once.
+// Connect once beforehand, so that the nodes' certificate authority is discovered only once.
 const env: Env = { ...realEnv(), network: new SecretNetwork(secrets[0] ?? '') };
 await (await connect({ nodes: addresses, env, timeout_ms: 30_000 })).close();
 
 let attempts = 0;
 
-/** Resolves with whether a node has welcomed it. The connection stays. */
+/** Makes one connection attempt, and resolves with true if the node accepts it. The connection stays open. */
 function tryConnect(clientIndex: number): Promise<boolean> {
   attempts++;
   const hello = {

@@ -1,4 +1,6 @@
-/** Rare failures, each with the manual's remedy and a checking client. A scenario returns its line of the report. */
+/**
+ * Disaster scenarios. Each applies the manual's recovery steps under a checking client, and returns its report line.
+ */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
@@ -8,7 +10,7 @@ import { addNode, awaitOutput, NODE_SCRIPT, print, runConcord, type TestSite, ve
 
 const DATA_DIRECTORY = '/var/lib/concord';
 const PARTITION_MS = 60_000;
-/** The load runs for this long before and after each failure. */
+/** How long the load runs before and after each failure. */
 const LOAD_MS = 3000;
 
 const addressOf = (machine: SimulatedMachine) => `${machine.address}:7101`;
@@ -16,7 +18,7 @@ const formatSeconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`;
 const startNode = (machine: SimulatedMachine) =>
   machine.start([NODE_SCRIPT, '--config', NODE_CONFIG_FILE], null).stdout?.resume();
 
-/** Sets up one machine per list of flags, in order. */
+/** Sets up a cluster with one machine for each list of `setup` flags, in order. */
 async function setUpCluster(
   site: TestSite,
   flagsPerMachine: readonly string[][],
@@ -41,7 +43,7 @@ async function issueSecret(machine: SimulatedMachine, ...args: string[]): Promis
   return /checker@\S+/.exec(output)?.[0] ?? '';
 }
 
-/** Gives the client the host names of the nodes, as a DNS server would. */
+/** Writes the nodes' host names to the client's /etc/hosts, in place of a DNS server. Returns their addresses. */
 function publishHostNames(client: CheckingClient, machines: readonly SimulatedMachine[]): string[] {
   writeFileSync(
     client.machine.hostPathOf('/etc/hosts'),
@@ -121,7 +123,7 @@ async function changeAllAddresses(site: TestSite): Promise<string> {
   return runLosslessAudit(client);
 }
 
-/** Acknowledged messages can be lost here, because the survivor may lag behind the majority. */
+/** This scenario can lose acknowledged messages, because the surviving node may lag behind the majority. */
 async function loseTwoOfThreeNodes(site: TestSite): Promise<string> {
   const [m1, m2, m3] = await setUpThreeNodes(site);
   const client = await startClient(site, [m1, m2, m3]);

@@ -1,6 +1,6 @@
 /**
- * Machines that are none: network namespaces with an address of their own at a switch of their own, each with its own /etc, data and home. All of it is gone
- * at the end, and nothing of it can reach this machine's network.
+ * Simulated machines. Each is a network namespace with its own address on a private switch, and its own /etc, data and
+ * home directories. They cannot reach the host's network, and are removed when the test ends.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { cpSync, mkdirSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 export const DIST_DIRECTORY = fileURLToPath(new URL('../..', import.meta.url));
 const SWITCH_NAMESPACE = `cc${process.pid}sw`;
-/** Of RFC 5737: nobody has it. */
+/** A network that RFC 5737 reserves for documentation, so no real host uses it. */
 const NETWORK_PREFIX = '192.0.2';
 const MOUNTS = [
   ['etc', '/etc'],
@@ -19,7 +19,7 @@ const MOUNTS = [
 
 const runIp = (...args: string[]) => void execFileSync('ip', args, { stdio: ['ignore', 'ignore', 'inherit'] });
 
-/** The switch that all machines are at. Returns what removes it. */
+/** Creates the virtual switch that connects all machines. Returns a function that removes the switch. */
 export function createSwitch(): () => void {
   runIp('netns', 'add', SWITCH_NAMESPACE);
   runIp('-n', SWITCH_NAMESPACE, 'link', 'add', 'sw', 'type', 'bridge');
@@ -35,7 +35,7 @@ export class SimulatedMachine {
   readonly #directory: string;
   readonly #running = new Set<ChildProcess>();
 
-  /** `folder`: for all machines. */
+  /** `directory` is the parent directory that all machines share. */
   constructor(number: number, directory: string) {
     this.name = `m${number}`;
     this.#address = `${NETWORK_PREFIX}.${10 + number}`;
@@ -68,14 +68,14 @@ export class SimulatedMachine {
     return this.#address;
   }
 
-  /** Where a path below /etc, /var/lib or /root of this machine is stored. */
+  /** Maps a path below this machine's /etc, /var/lib or /root to its location on the host. */
   hostPathOf(path: string): string {
     for (const [subdirectory, mountPoint] of MOUNTS)
       if (path.startsWith(mountPoint)) return join(this.#directory, subdirectory, path.slice(mountPoint.length));
     throw new Error(`${path} is not in a private directory of ${this.name}`);
   }
 
-  /** Starts a program there. What it says is told line by line. */
+  /** Starts Node.js with `args` on this machine, and writes `input` to its standard input. */
   start(args: readonly string[], input: string | null, env: NodeJS.ProcessEnv = {}): ChildProcess {
     const binds = MOUNTS.map(([, mountPoint]) => `mount --bind "${this.hostPathOf(mountPoint)}" ${mountPoint}`);
     const script = [...binds, 'exec "$@"'].join(' && ');
@@ -86,12 +86,12 @@ export class SimulatedMachine {
     );
     this.#running.add(child);
     child.once('exit', () => this.#running.delete(child));
-    // A program can exit without reading its input.
+    // A process can exit without reading its input.
     child.stdin?.on('error', () => {}).end(input ?? '');
     return child;
   }
 
-  /** Runs a program there to its end, and gives what it said. @throws Error when it fails */
+  /** Runs a process on this machine until it exits, and returns its output. @throws Error if the exit code is not 0 */
   async run(args: readonly string[], input: string | null = null, env: NodeJS.ProcessEnv = {}): Promise<string> {
     const child = this.start(args, input, env);
     let output = '';
@@ -101,7 +101,10 @@ export class SimulatedMachine {
     return output;
   }
 
-  /** Starts a program there that stays, and resolves with what it said once that fits. @throws Error when it ends before */
+  /**
+   * Starts a long-running process, and resolves with its output once that matches.
+   * @throws Error if the process exits first
+   */
   startAndAwaitOutput(args: readonly string[], expected: RegExp, input: string | null = null): Promise<string> {
     const child = this.start(args, input);
     return new Promise((resolve, reject) => {
@@ -115,20 +118,19 @@ export class SimulatedMachine {
     });
   }
 
-  /** Pulls its cable, or puts it back. */
+  /** Connects or disconnects this machine's network cable. */
   setLinkUp(isUp: boolean): void {
     runIp('-n', SWITCH_NAMESPACE, 'link', 'set', this.#switchPort, isUp ? 'up' : 'down');
   }
 
   /**
-   * Drops all packets to and from this machine, or stops doing so. Unlike a pulled cable, this gives no sender an
-   * error.
+   * Starts or stops dropping all packets to and from this machine. Unlike with a pulled cable, senders get no error.
    */
   setIsolated(isIsolated: boolean): void {
     runIp('-n', SWITCH_NAMESPACE, 'link', 'set', this.#switchPort, ...(isIsolated ? ['nomaster'] : ['master', 'sw']));
   }
 
-  /** Makes the hardware address of `other` permanent here. A failed ARP request would reveal a partition. */
+  /** Adds a permanent ARP entry for `other`, because a failed ARP request would reveal a partition to this machine. */
   pinArpEntry(other: SimulatedMachine): void {
     const links = execFileSync('ip', ['-n', other.#namespace, '-json', 'link', 'show', 'eth'], { encoding: 'utf8' });
     const [{ address }] = JSON.parse(links) as [{ address: string }];
@@ -154,19 +156,19 @@ export class SimulatedMachine {
     runIp('-n', this.#namespace, 'addr', 'add', `${this.#address}/24`, 'dev', 'eth');
   }
 
-  /** Ends all programs on this machine, and waits until they have exited. */
+  /** Sends a signal to all processes on this machine, and waits until they have exited. */
   async stop(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
     for (const child of this.#running) child.kill(signal);
     while (this.#running.size > 0) await new Promise((resolve) => setTimeout(resolve, 20));
   }
 
-  /** Loses this machine as in a power failure: its connections are never closed. */
+  /** Simulates a power failure: kills this machine's processes without closing their connections. */
   async destroy(): Promise<void> {
     this.setIsolated(true);
     await this.stop('SIGKILL');
   }
 
-  /** A slow line: so many kbit a second, and a queue before it. */
+  /** Limits this machine's outgoing bandwidth to `kbit` kbit/s, and queues excess packets. */
   limitBandwidth(kbit: number): void {
     const qdiscArgs = ['root', 'tbf', 'rate', `${kbit}kbit`, 'burst', '32kbit', 'latency', '400ms'];
     execFileSync('ip', ['netns', 'exec', this.#namespace, 'tc', 'qdisc', 'replace', 'dev', 'eth', ...qdiscArgs]);

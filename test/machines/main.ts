@@ -1,6 +1,6 @@
 /**
- * Plays an operator's routine work and disasters on machines made of network namespaces, with the manual's commands.
- * Needs root: `npm run machines [-- scenario...]`.
+ * Runs routine operations and disaster scenarios on machines simulated with network namespaces, using the commands from
+ * the manual. Needs root: `npm run machines [-- scenario...]`.
  */
 import { DISASTERS } from './disasters.js';
 import { runRoutineOperations } from './routine.js';

@@ -1,6 +1,6 @@
 /**
- * Routine work: four machines are set up, and a fifth runs a client while links fail or are slow. Then the certificate
- * is renewed, and many clients connect at once.
+ * Routine operations: sets up four machines, and runs a client on a fifth while links fail or are slow. Then renews the
+ * certificate, and connects many clients simultaneously.
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -38,7 +38,7 @@ export async function runRoutineOperations(site: TestSite): Promise<void> {
   verify(/up 4 of 4/.test(await concord('status')), 'four nodes are up');
   verify(/up 4 of 4/.test(await m3.run([CLI_SCRIPT, 'status'])), 'root needs no secret on a machine that runs a node');
 
-  // As after an hour.
+  // Remove the invitation's user, to simulate the invitation expiring after an hour.
   const expiredInvitation = parseInvitation(await concord('invite'));
   await concord('user', /join-\d+/.exec(expiredInvitation)?.[0] ?? '', 'remove', '--yes');
   const setupError = await m5
@@ -89,7 +89,7 @@ export async function runRoutineOperations(site: TestSite): Promise<void> {
   );
   verify(/up 4 of 4/.test(await concord('status')), 'the operator has a secret for the new certificate');
 
-  // Links that rested on the old certificate are made anew, and some groups elect another leader.
+  // Peer connections that used the old certificate are re-established, and some Raft groups elect a new leader.
   await sleep(5000);
   const fetchTerms = async () => JSON.stringify((await fetchGroups(concord)).map(({ group, term }) => [group, term]));
   const termsBefore = await fetchTerms();

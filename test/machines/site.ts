@@ -1,4 +1,4 @@
-/** The machines of one scenario, and the manual's commands for building a cluster from them. */
+/** The simulated machines of one scenario, and helpers that build a cluster on them with the manual's commands. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -16,14 +16,14 @@ export function verify(condition: boolean, description: string): void {
   print(`✓ ${description}`);
 }
 
-/** The invitation in the output of `setup` or `invite`. */
+/** Extracts the invitation from the output of `setup` or `invite`. */
 export function parseInvitation(text: string): string {
   const invitation = /echo (\S+) \| sudo concord-node setup/.exec(text)?.[1];
   if (invitation === undefined) throw new Error(`no invitation in ${text}`);
   return invitation;
 }
 
-/** `sudo concord ...` on a machine that has a node. */
+/** Runs `sudo concord ...` on a machine that has a node, and returns the output. */
 export function runConcord(machine: SimulatedMachine, ...args: string[]): Promise<string> {
   return machine.run([CLI_SCRIPT, ...args]);
 }
@@ -38,7 +38,7 @@ export async function addNode(
   await machine.startAndAwaitOutput([NODE_SCRIPT, 'setup', ...flags], /is a member/, `${invitation}\n`);
 }
 
-/** Repeats a command until it succeeds and its output matches. */
+/** Retries a `concord` command until it succeeds and its output matches `expected`. */
 export async function awaitOutput(machine: SimulatedMachine, args: readonly string[], expected: RegExp): Promise<void> {
   const deadline = performance.now() + OUTPUT_TIMEOUT_MS;
   for (;;) {

@@ -1,4 +1,4 @@
-/** A program on a machine without a node: all that it has is a secret, from CONCORD_SECRET, and the address of one member. */
+/** A client on a machine without a node. It has only a secret, from CONCORD_SECRET, and the address of one member. */
 import { connect } from '../../protocol/client/index.js';
 
 const [address = '', count = '0'] = process.argv.slice(2);

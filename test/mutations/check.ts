@@ -4,14 +4,14 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { dirname, join, relative } from 'node:path';
 import { applyEdit, countOccurrences, type Mutation, type SourceEdit } from './mutation.js';
 
-/** A mutation can leave code unused or unreachable. */
+/** Compiler flags that tolerate unused and unreachable code, which a mutation can leave behind. */
 export const RELAXED_COMPILER_OPTIONS = [
   ...['--declaration', 'false', '--allowUnreachableCode', 'true'],
   ...['--noUnusedLocals', 'false', '--noUnusedParameters', 'false'],
 ];
 
 const RELATIVE_IMPORT = /(?<=\b(?:from |import |import\()')\.[^']+(?=\.js')/g;
-/** The first line of a compiler error in a mutated file. The first directory is the name of the mutation. */
+/** Matches the first line of a compiler error in a mutated file. The top directory is the name of the mutation. */
 const COMPILER_ERROR = /^([\w-]+)\/(.+)\(\d+,\d+\): (error TS\d+: .*)$/;
 
 /**
@@ -39,7 +39,7 @@ export function checkMutations(root: string, mutations: readonly Mutation[]): st
   return [...problems, ...typeCheck(root, mutants)];
 }
 
-/** Returns the new text of each edited file, by its path from `root`. */
+/** Returns the new text of each edited file, keyed by its path relative to `root`. */
 function applyEdits(root: string, edits: readonly SourceEdit[]): Map<string, string> {
   const texts = new Map<string, string>();
   for (const edit of edits)
@@ -47,10 +47,10 @@ function applyEdits(root: string, edits: readonly SourceEdit[]): Map<string, str
   return texts;
 }
 
-/** `mutants` maps the name of a mutation to its edited files. */
+/** Returns one message per compiler error. `mutants` maps the name of each mutation to its edited files. */
 function typeCheck(root: string, mutants: ReadonlyMap<string, ReadonlyMap<string, string>>): string[] {
   if ([...mutants.values()].every((texts) => texts.size === 0)) return [];
-  // Inside the project, so that the copies find its packages.
+  // The directory is inside the project, so that the copies can resolve the project's packages.
   mkdirSync(join(root, '.build'), { recursive: true });
   const directory = mkdtempSync(join(root, '.build', 'mutants-'));
   try {
@@ -61,7 +61,9 @@ function typeCheck(root: string, mutants: ReadonlyMap<string, ReadonlyMap<string
   }
 }
 
-/** The copies import each other, and every other module from dist/. */
+/**
+ * Writes the mutated files, with imports rewritten so that they import each other, and all other modules from dist/.
+ */
 function writeCopies(root: string, directory: string, texts: ReadonlyMap<string, string>): void {
   for (const [file, text] of texts) {
     const path = join(directory, file);

@@ -1,4 +1,4 @@
-/** A copy of the simulator's source with a mutation in it, compiled, so that it can be run. */
+/** Builds a copy of the simulator's source with a mutation applied, so that it can be run. */
 import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -7,21 +7,23 @@ import { RELAXED_COMPILER_OPTIONS } from './check.js';
 import { applyEdit, type SourceEdit } from './mutation.js';
 import { simulatorFiles } from './source.js';
 
-/** Where copies lie, below the project so that they find its packages. */
+/** The copies are inside the project, so that they can resolve the project's packages. */
 const BUILDS_DIRECTORY = join('.build', 'mutations');
-/** The compiler's last words that are shown. */
 const COMPILER_OUTPUT_LENGTH_MAX = 2000;
 
-/** A copy on disk. */
+/** A compiled copy of the source on disk. */
 export interface MutantBuild {
-  /** The simulator's compiled entry. */
+  /** The path of the simulator's compiled entry point. */
   readonly main: string;
-  /** Where the compiled form of a source file is. */
+  /** Returns the path of the compiled output for a source file. */
   compiledPathOf(path: string): string;
   remove(): void;
 }
 
-/** Copies, edits and compiles. @throws Error when an edit does not fit or the result does not compile; the copy is removed then */
+/**
+ * Copies, edits and compiles the source.
+ * @throws Error if an edit does not apply or compilation fails, after removing the copy
+ */
 export async function buildMutant(
   root: string,
   name: string,

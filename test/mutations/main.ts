@@ -1,6 +1,6 @@
 /**
- * `npm run mutations`: puts each known mistake into a copy of the source and lets the simulator look for it. A mistake that it does not
- * find is one that somebody could make unseen.
+ * `npm run mutations`: injects each known bug into a copy of the source and runs the simulator to detect it. A mutation
+ * that survives is a bug that could be introduced unnoticed.
  */
 import { createHash } from 'node:crypto';
 import { cpus } from 'node:os';
@@ -12,7 +12,9 @@ import { type DetectionResult, runDirectedTest, runSeeds } from './play.js';
 import { projectRoot } from './source.js';
 import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './table.js';
 
-/** Seeds of the unmutated program: a harness that breaks by itself must not pass for one that catches. */
+/**
+ * Seeds to run on the unmutated source, so that a harness that always fails is not mistaken for one that finds bugs.
+ */
 const BASELINE_SEEDS = 8;
 
 interface MutationOptions {
@@ -60,7 +62,7 @@ function selectSample(mutations: readonly Mutation[], { sample, sampleSeed }: Mu
   return mutations.toSorted((a, b) => rank(a) - rank(b)).slice(0, sample);
 }
 
-/** Has something done with a copy of the source, edited and compiled, with these tests in it. */
+/** Builds a copy of the source with `edits` and `tests`, passes it to `use`, and removes it unless `keep` is true. */
 async function withMutant<T>(
   name: string,
   edits: readonly SourceEdit[],
@@ -76,7 +78,7 @@ async function withMutant<T>(
   }
 }
 
-/** Looks for what is wrong with a copy: by the test that is named, or else by seeds. */
+/** Tries to detect a bug in a build: runs the mutation's directed test if it has one, and otherwise simulator seeds. */
 function runDetector(
   build: MutantBuild,
   { work, test }: Pick<Mutation, 'work' | 'test'>,
@@ -88,7 +90,7 @@ function runDetector(
     : runDirectedTest(root, build.compiledPathOf(test.file), test);
 }
 
-/** What a seed takes while nothing is wrong, ms. @throws Error when something is */
+/** Runs the unmutated source, and returns the time per seed in ms. @throws Error if a seed or a directed test fails */
 function checkHarness(mutations: readonly Mutation[], { keep }: MutationOptions): Promise<number> {
   const detectors = [
     ...new Map(mutations.map((mutation) => [mutation.test?.title ?? mutation.work, mutation])).values(),
@@ -123,7 +125,7 @@ async function runMutation(
   }
 }
 
-/** Tries all, `jobs` at a time; the rows in the order of the list. */
+/** Runs all mutations, `options.jobs` at a time. Returns the results in the order of `mutations`. */
 async function runAll(
   mutations: readonly Mutation[],
   options: MutationOptions,

@@ -1,18 +1,26 @@
 /**
- * All mutations, in the order of the table. Not among them is what a second rule makes up for where frames keep their order on a connection,
- * and tests of the core alone hold: an acknowledgement of an older term counted, a round confirmed by one that follows another leader. Nor that
- * word of an old hold is taken for the new one: for that it has to be delayed past a second grant to the same owner, which 400 seeds do not do.
+ * All mutations, in the order of the result table. The following bugs are deliberately omitted.
  *
- * Of checkpoints, snapshots and repair these are not among them:
- * - a snapshot that is compared with the state only when it is offered, or only when it has come: either alone is enough.
- * - entries applied while a snapshot comes into force: who needs one gets no entries meanwhile.
- * - a repair that asks for its target before its first append was accepted: harm comes of it only when the leader commits something between
- *   the question and the rejection that travel together. A test of the core holds it.
+ * Raft: counting an acknowledgement from an older term, and letting a node that follows another leader confirm a
+ * heartbeat round. While frames stay in order on a connection, a second rule masks both; tests of the consensus core
+ * cover them.
  *
- * Of caches, that an owner acknowledges a write which its backup has kept, though its own session may have ended meanwhile: the write was asked for
- * before that end, so nobody can tell it from an answer that was long on its way.
+ * Locks: mistaking an event of an old hold for one of the new hold. The event would have to be delayed past a second
+ * grant to the same owner, which does not happen in 400 seeds.
  *
- * Of files, that a member leaves with the last copies: the others nearly always have them by then. A test of simulated nodes holds it.
+ * Checkpoints, snapshots and repair:
+ * - Comparing a snapshot with the current state only when it is offered, or only when it has arrived. Either check is
+ *   sufficient.
+ * - Applying entries while a snapshot is installed. A replica that needs a snapshot receives no entries during that
+ *   time.
+ * - Requesting a repair's target before its first append was accepted. This is harmful only if the leader commits an
+ *   entry between the query and the rejection, which are sent together. A test of the consensus core covers it.
+ *
+ * Caches: an owner acknowledges a write that its backup replica has stored, although the owner's session may have ended
+ * since. The write was requested before the session ended, so this is indistinguishable from a delayed response.
+ *
+ * Files: a member leaves with the last copies of chunks. The other members nearly always have copies by then. A test
+ * with simulated nodes covers it.
  */
 import { CACHE_MUTATIONS } from './mistakes/cache.js';
 import { CHECKPOINT_MUTATIONS } from './mistakes/checkpoints.js';

@@ -1,47 +1,46 @@
-/** What a mutation is: a known mistake as texts that are replaced in a copy of the source. */
+/** Defines a mutation: a known bug, expressed as text replacements in a copy of the source. */
 
-/** A text that stands exactly once in a file of the source, and what takes its place. */
+/** A text replacement in one source file. `before` must occur exactly once in the file. */
 export interface SourceEdit {
-  /** Path from the root of the project. */
+  /** The path of the source file, relative to the project root. */
   readonly file: string;
-  /** May span lines. */
+  /** The text to replace. It can span several lines. */
   readonly before: string;
   readonly after: string;
 }
 
-/** A test of a simulated cluster: what leads up to its moment is too rare among seeds. */
+/** A specific test that catches a mutation whose trigger is too rare in random simulator runs. */
 export interface DirectedTest {
   readonly file: string;
-  /** As it stands in the file. */
+  /** The test's title, exactly as written in the test file. */
   readonly title: string;
 }
 
-/** A mistake that somebody has made, or nearly. The program still compiles and breaks a promise or an invariant. */
+/** A realistic bug to inject. The mutated source must still compile, and must violate a guarantee or an invariant. */
 export interface Mutation {
-  /** In kebab-case. No two are the same. */
+  /** A unique name in kebab-case. */
   readonly name: string;
-  /** What was got wrong, and what it endangers. */
+  /** A description of the bug and its consequence. */
   readonly description: string;
-  /** Where it is known from: the Raft paper or thesis, a public bug of another system, or thinking about this one. */
+  /** Where the bug is known from: the Raft paper or thesis, a public bug of another system, or analysis of Concord. */
   readonly source: string;
   readonly edits: readonly SourceEdit[];
-  /** Nothing else that clients do can show it. */
+  /** The simulator workload to run, if no other workload can expose the bug. */
   readonly work?: 'caches' | 'workers' | 'files';
-  /** This has to fail, and no seeds are played. */
+  /** If set, this test must fail for the mutation, and no simulator seeds are run. */
   readonly test?: DirectedTest;
 }
 
-/** How often `part` stands in `text`. */
 export function countOccurrences(text: string, substring: string): number {
   return text.split(substring).length - 1;
 }
 
-/** `text` with an edit made. @throws Error when what is to be replaced does not stand in it exactly once */
+/** Returns `text` with the edit applied. @throws Error unless the text to replace occurs exactly once */
 export function applyEdit(text: string, { file, before, after }: SourceEdit): string {
   const count = countOccurrences(text, before);
   if (count !== 1)
     throw new Error(`the text to replace occurs ${count} times in ${file}, expected once: ${firstLine(before)}`);
-  // A function, because a string would have its dollar signs read.
+  // Pass a function, because `$` has a special meaning in a replacement string.
   return text.replace(before, () => after);
 }
 

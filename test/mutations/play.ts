@@ -1,42 +1,46 @@
-/** Plays seeds in a child process, from the compiled copy of the simulator, until one of them breaks a promise. */
+/**
+ * Runs simulator seeds or a directed test from a compiled copy of the source, in child processes, until a check fails.
+ */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import type { DirectedTest, Mutation } from './mutation.js';
 
-/** Seeds that the first child plays, and the greatest number for later ones: few, so that a hang is noticed before all of them should be over. */
+/** Seeds in the first child process, and the maximum in later ones. Small batches let a hang be detected early. */
 const SEEDS_PER_CHILD = { first: 10, max: 50 };
-/** A child hangs when it takes so many times as long as the unmutated program... */
+/** A child counts as hung after this multiple of the unmutated run time, plus `HANG_MARGIN_MS`. */
 const HANG_FACTOR = 10;
-/** ...and this, ms. */
+/** Added to every child's timeout, to tolerate a busy machine. */
 const HANG_MARGIN_MS = 60_000;
-/** Nobody knows yet how long the unmutated program takes, on a machine that may be busy: it hangs after this, ms. */
+/**
+ * Timeout for the unmutated run. It is generous because the time per seed is not known yet and the machine may be busy.
+ */
 const BASELINE_TIMEOUT_MS = 600_000;
-/** A directed test hangs after this, ms. The differential test takes more than a minute on a busy machine. */
+/** Timeout for a directed test. The differential test takes more than a minute on a busy machine. */
 const TEST_TIMEOUT_MS = 300_000;
-/** A mutation may hoard: it is to fail, not to take the machine with it. */
+/** A mutation can leak memory. The heap limit makes the child fail before it exhausts the machine's memory. */
 const CHILD_HEAP_MB = 1024;
-/** Kept of what a child prints, characters. */
+/** Maximum number of characters to keep from the end of a child's output. */
 const OUTPUT_LENGTH_MAX = 1 << 20;
 
-/** What playing came to. */
+/** The result of running seeds or a directed test on one build. */
 export interface DetectionResult {
-  /** How it was caught: the broken promise, or how the program ended; '' when every seed kept its promises. */
+  /** How the bug was caught: the violated guarantee, or how the process ended. Empty if all checks passed. */
   readonly caught: string;
-  /** Seeds played, with the one that caught it. Of a program that crashed or hung, at most so many. */
+  /** The number of seeds run, including the failing seed. An upper bound if the process crashed or hung. */
   readonly seeds: number;
-  /** Of these, with too little going on to count. */
+  /** The number of seeds that had too little activity to be conclusive. */
   readonly inconclusive: number;
   readonly ms: number;
 }
 
-/** The last line that the simulator prints, as far as it matters here. */
+/** The fields that this tool uses from the simulator's last output line. */
 interface SimulatorSummary {
   readonly seeds: number;
   readonly void: number;
   readonly failed: readonly { readonly seed: number; readonly promise: string }[];
 }
 
-/** Plays seeds 1 to `seeds_max` in order. `seed_ms`: what a seed takes in the unmutated program, or null while that is not known. */
+/** Runs seeds 1 to `seeds_max` in order. `seed_ms` is the time per seed of the unmutated build, or null if unknown. */
 export async function runSeeds(
   main: string,
   seeds_max: number,
@@ -77,12 +81,12 @@ export async function runSeeds(
 
 interface ChildExit {
   readonly code: number | null;
-  /** In words: it crashed, or hung. */
+  /** A description of the crash or hang, to report if the process failed. */
   readonly description: string;
   readonly output: string;
 }
 
-/** Runs a directed test from its compiled copy, with the mocha of the project in `root`. */
+/** Runs a directed test from its compiled copy, using the mocha installation of the project in `root`. */
 export async function runDirectedTest(
   root: string,
   compiled: string,
@@ -126,7 +130,7 @@ function runChild(main: string, options: readonly string[], timeout_ms: number):
   });
 }
 
-/** What mocha says of its tests, as far as it matters here. */
+/** Parses the failures from mocha's JSON report. Returns null if the output is not JSON. */
 function parseMochaReport(
   output: string,
 ): { readonly failures: readonly { readonly err: { message: string } }[] } | null {

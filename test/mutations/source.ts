@@ -1,10 +1,10 @@
-/** The source of the simulator: every file that it is made of, found by its imports. */
+/** Finds the project root, and all source files of the simulator by following its imports. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 const SIMULATOR_DIRECTORY = join('test', 'simulation');
 
-/** The folder of the project, from wherever this compiled file lies below it. */
+/** Returns the project's root directory, by searching upwards from this compiled file. */
 export function projectRoot(): string {
   let directory = import.meta.dirname;
   while (!existsSync(join(directory, 'protocol', 'README.md')) && directory !== dirname(directory))
@@ -12,7 +12,10 @@ export function projectRoot(): string {
   return directory;
 }
 
-/** Paths from `root` of all files of the simulator, sorted: what lies in its folder, tests left out but for `tests`, and what that imports. */
+/**
+ * Returns the sorted paths, relative to `root`, of the simulator's non-test files, of `tests`, and of all files that
+ * they import.
+ */
 export function simulatorFiles(root: string, tests: readonly string[] = []): string[] {
   const pending = readdirSync(join(root, SIMULATOR_DIRECTORY), { encoding: 'utf8', recursive: true })
     .filter((path) => path.endsWith('.ts') && !path.endsWith('.test.ts'))

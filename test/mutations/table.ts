@@ -1,33 +1,30 @@
-/** The table of what became of each mutation. */
+/** Formats the table of mutation results. */
 
-/** One mutation. */
 export interface MutationResult {
   readonly name: string;
-  /** In how many seeds it was caught, or how many it outlived. */
+  /** The number of seeds until the mutation was caught, or the number of seeds that it survived. */
   readonly seeds: number;
-  /** How it was caught; '' when it was not. */
+  /** How the mutation was caught. Empty if it survived. */
   readonly caught: string;
-  /** Why it could not be tried, or ''. */
+  /** The error that prevented the mutation from being run. Empty if there was none. */
   readonly trouble: string;
   readonly seconds: number;
 }
 
-/** How it was caught is cut to this length. */
+/** Maximum length of the text in the table's last column. */
 const OUTCOME_LENGTH_MAX = 96;
 
-/** One line of the table. */
 export function formatResultRow({ name, seeds, caught, trouble, seconds }: MutationResult, width: number): string {
   const outcome = trouble !== '' ? `NOT RUN: ${trouble}` : caught !== '' ? caught : 'NOT CAUGHT';
   const truncated = outcome.length > OUTCOME_LENGTH_MAX ? `${outcome.slice(0, OUTCOME_LENGTH_MAX - 1)}…` : outcome;
   return `${name.padEnd(width)}  ${String(seeds).padStart(5)}  ${seconds.toFixed(1).padStart(7)}  ${truncated}`;
 }
 
-/** The head above such lines. */
 export function formatHeader(width: number): string {
   return `${'mutation'.padEnd(width)}  ${'seeds'.padStart(5)}  ${'seconds'.padStart(7)}  caught by`;
 }
 
-/** How many were caught, and which were not. */
+/** Formats the number of caught mutations and the names of those that survived. */
 export function formatSummary(rows: readonly MutationResult[]): string {
   const survivors = rows.filter(({ caught: summary }) => summary === '').map(({ name }) => name);
   const summary = `${rows.length - survivors.length} of ${rows.length} mutations caught`;

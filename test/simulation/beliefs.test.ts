@@ -1,4 +1,4 @@
-/** What clients in lock seeds believe to hold: no more than they can rely on, and no less. */
+/** Tests the simulator's record of which locks each client assumes it holds: exactly those that it can rely on. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -7,7 +7,7 @@ import { STEP_TIMEOUT_MS, startCluster } from './words.js';
 
 const LOCK = 'lock';
 const LONG_WAIT: LockRequestSettings = { timeout_ms: STEP_TIMEOUT_MS, wait_ms: STEP_TIMEOUT_MS };
-/** Duration after which holds and sessions of these tests end by themselves, ms: long enough for the owner to send a command before. */
+/** Hold limit and revocation delay in these tests, in ms. Long enough for the lock owner to send a command first. */
 const SHORT_MS = 300;
 
 describe('tracking of the locks that a simulated client assumes it holds', () => {
@@ -30,12 +30,12 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
   const acquireByOther = () => cluster.result(calls.acquire(calls.createOwner(other, null), [[LOCK, 'x']], LONG_WAIT));
   const revoke = (after_ms: number) => cluster.result(calls.revoke(other, LOCK, after_ms, STEP_TIMEOUT_MS));
 
-  /** From now on the client receives nothing, but what it sends arrives. */
+  /** Blocks all traffic to client `a`. The messages that the client sends still arrive. */
   const blockInbound = () => {
     for (const id of cluster.ids) cluster.network.block(id, 'a');
   };
 
-  /** Delivers at once everything that has waited for the client. */
+  /** Unblocks traffic to client `a`, which immediately delivers all pending messages. */
   const unblockInbound = () => {
     for (const id of cluster.ids) cluster.network.unblock(id, 'a');
   };
@@ -43,7 +43,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
   it('reports an exclusion violation if two clients assume that they hold the same exclusive lock', async () => {
     await cluster.result(acquire());
     blockInbound();
-    // The checks do not know who revoked the lock, so to them the cluster seems to have lost the hold.
+    // This revocation bypasses the checker, so it looks as if the cluster had lost the hold.
     await cluster.result(other.command('lock.revoke', [LOCK, 0]));
     let violation = '';
     await acquireByOther().catch((error: Error) => {
@@ -73,7 +73,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
     blockInbound();
     const reacquired = acquire();
     expect(await acquireByOther()).to.equal('ok');
-    // The news of the end was sent to both clients at the same time, and may not have reached this one yet.
+    // The expiry was sent to both clients at the same time, and may not have reached client `a` yet.
     await cluster.advance(1);
     unblockInbound();
     expect(await cluster.result(reacquired)).to.equal('ok');

@@ -1,4 +1,4 @@
-/** First starts of real nodes that are killed, or lose their power, links or disks meanwhile. They must end in one cluster or in none. */
+/** Tests bootstrap while nodes are killed or lose power, links or disks. At most one cluster may be formed. */
 import { expect } from 'chai';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, STEP_TIMEOUT_MS, waitForLeader } from './words.js';
@@ -6,7 +6,7 @@ import { expectFailure, STEP_TIMEOUT_MS, waitForLeader } from './words.js';
 const STEPS = 14;
 
 describe('cluster bootstrap', () => {
-  /** Random faults for three nodes while they get to know each other. Returns the node that lost its disk, or ''. */
+  /** Injects random faults while three nodes bootstrap. Returns the node that lost its disk, or '' if none did. */
   async function injectFaults(cluster: SimulatedCluster, canLoseDisk: boolean): Promise<string> {
     let lost = '';
     const randomNode = () => cluster.ids[cluster.randomBelow(3)] ?? 'n1';
@@ -83,7 +83,7 @@ describe('cluster bootstrap', () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1', 'n2');
     await cluster.advance(500);
-    // n2 has met n1, and is down when n3 comes; n3 loses its disk before n2 is back.
+    // n2 has met n1 and is down when n3 starts. Then n3 loses its disk before n2 restarts.
     cluster.kill('n2');
     cluster.start('n3');
     await cluster.advance(2000);
@@ -113,7 +113,7 @@ describe('cluster bootstrap', () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1');
     await cluster.until(() => cluster.replica('n1', 's0') !== undefined, STEP_TIMEOUT_MS);
-    // What n1 learns about the others takes time to become durable. Meanwhile n1 loses its links, and introduces itself again.
+    // n1 is slow to persist what it learns about its peers. During that sync it loses its links and reconnects.
     cluster.disk('n1').faults.slow({ operation: 'sync', path: 'identity', ms: 300 });
     cluster.start('n2', 'n3');
     await cluster.advance(100);
@@ -144,7 +144,7 @@ describe('cluster bootstrap', () => {
     await waitForLeader(cluster);
     for (const id of cluster.ids) cluster.kill(id);
     cluster.machine('n1').allowExit();
-    // Without the other members, n1 alone would be a majority.
+    // With this member list, n1 alone would be a majority.
     cluster.startWithMembers('n1', ['n1']);
     await cluster.until(() => cluster.machine('n1').exitError !== null, STEP_TIMEOUT_MS);
     expect(cluster.machine('n1').exitError?.message).to.contain(

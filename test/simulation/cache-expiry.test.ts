@@ -1,11 +1,11 @@
-/** A key expires at the same time for every reader, wherever its cache line has moved. */
+/** Tests that a cached key expires at the same time for every reader, whichever node owns its cache line. */
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
 import { collectKeys, passUntil, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
 import { makeLeader } from './words.js';
 
-/** Message delays make the expiry uncertain by a few milliseconds. */
+/** Tolerance for expiry times, which message delays make uncertain by a few milliseconds. */
 const MARGIN_MS = 30;
 
 describe('cache expiry', () => {
@@ -18,7 +18,9 @@ describe('cache expiry', () => {
     cache = client.cache<number>();
   });
 
-  /** Each returns true if it finds the key, which was written at n1 with the value 1 and has the given version. */
+  /**
+   * One function per cache API call. Each returns true if it finds the key, written at n1 with value 1 and `version`.
+   */
   const probes: Record<string, (key: string, version: number) => Promise<boolean>> = {
     get: async (key) => (await cache.get(key, { node: 'n2' })) !== undefined,
     getMany: async (key) => (await cache.getMany([key], { node: 'n3' })).size > 0,

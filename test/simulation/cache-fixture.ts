@@ -8,7 +8,7 @@ export interface CacheFixture {
   readonly client: Cluster;
 }
 
-/** All keys are in shard s0, which n1 leads. */
+/** Starts a cluster with one shard, led by n1, and waits until every node's cache has a backup replica. */
 export async function startCaches(): Promise<CacheFixture> {
   const cluster = await startCluster({ shards: 1 });
   const client = await cluster.result(cluster.client('a'));

@@ -1,4 +1,4 @@
-/** The cache with many keys and with large values. */
+/** Tests the cache with many keys and with large values. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';

@@ -1,4 +1,4 @@
-/** Concurrent `cache.update` calls: linear work, and no effect of one caller's failure on the others. */
+/** Tests concurrent `cache.update` calls: the work is linear, and one caller's failure does not affect the others. */
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
 import { startCaches } from './cache-fixture.js';

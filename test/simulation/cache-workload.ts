@@ -1,6 +1,6 @@
 /**
- * Clients that read and write a few keys, through the caches of nodes, through caches of their own and through the log. Each key has to behave like one
- * register.
+ * Workload that reads and writes a few keys through node caches, near caches and the Raft log, and checks that each key
+ * behaves as a linearizable register.
  */
 import type { Node } from '../../node/node.js';
 import { withDecodedValue } from '../../protocol/client/cache/wire.js';
@@ -18,24 +18,24 @@ import { InvariantViolation } from './promise.js';
 import type { Dice, SeedConfig } from './swarm.js';
 import type { ClientWorkload } from './workload.js';
 
-/** The time-out of a call is between these two, ms. */
+/** Range of the random timeout of a call, in ms. */
 const TIMEOUT_MS_MIN = 300;
 const TIMEOUT_MS_MAX = 6000;
-/** Time-out of a patient call, ms: longer than any fault lasts, so the call has to succeed. */
+/** Timeout of a call that must succeed, in ms. It is longer than any fault lasts. */
 const LONG_TIMEOUT_MS = 400_000;
-/** The share of actions that are orders to a cache: to evict, to write back, or to lose its session. */
+/** Share of actions that force a cache to evict a key, flush its writes or lose its session. */
 const ADMIN_ACTION_SHARE = 0.03;
-/** The share of writes that go through the log. */
+/** Share of writes that go through the Raft log instead of a cache's memory. */
 const QUORUM_WRITE_SHARE = 0.15;
-/** The share of writes in memory that are followed by another one at once. */
+/** Share of in-memory writes that are immediately followed by a second write. */
 const DOUBLE_WRITE_SHARE = 0.3;
-/** Once in this many actions, a client also takes a line and ignores its recalls. */
+/** Number of actions between two occasions on which a client takes a cache line and ignores its recalls. */
 const ACTIONS_PER_IGNORED_RECALL = 500;
 const POLL_INTERVAL_MS = 100;
 
 /**
- * UNKNOWN_NODE: the node joined after this client started, or was removed. UNKNOWN_COMMAND: a leader has not met all members yet, and one of them may be of a
- * release without caches.
+ * Additional error codes that cache calls can return. UNKNOWN_NODE: the node joined after the client started, or was
+ * removed. UNKNOWN_COMMAND: a new leader does not know yet whether all members run a release with caches.
  */
 const ALLOWED_CACHE_ERRORS: ReadonlySet<string> = new Set(['UNKNOWN_NODE', 'UNKNOWN_COMMAND']);
 
@@ -53,17 +53,20 @@ export class CacheWorkload implements ClientWorkload {
   readonly #config: SeedConfig;
   readonly #dice: Dice;
   readonly #recorder = new HistoryRecorder<VersionedKeyInput, VersionedValue>();
-  /** Key -> the last version that a client was told. */
+  /** The last value and version that any client received, by key. */
   readonly #lastVersions = new Map<string, VersionedValue>();
   #writeCount = 0;
   #actionCount = 0;
-  /** Writes that were acknowledged from memory. */
+  /** Writes that were acknowledged from memory, before they reached the Raft log. */
   readonly #memoryWrites: { readonly key: string; readonly version: number; readonly calledAt: HistoryPoint }[] = [];
-  /** Sessions of caches that are open, and for the others the moment when their end was known. */
+  /** IDs of the open cache sessions. `#sessionEnds` records when each closed session was seen to end. */
   #openSessions: ReadonlySet<number> = new Set();
   readonly #sessionEnds = new Map<number, HistoryPoint>();
   #checkedIndex = 0;
-  /** For each node, the losses that it has counted; and for each new loss, the index that the node had applied in each group. */
+  /**
+   * Number of cache data losses that each node had counted at the last check. For each new loss, `#losses` records the
+   * node's applied index in every Raft group.
+   */
   readonly #lossCounts = new WeakMap<Node, number>();
   readonly #losses: { readonly moment: HistoryPoint; readonly applied: ReadonlyMap<string, number> }[] = [];
 
@@ -85,7 +88,7 @@ export class CacheWorkload implements ClientWorkload {
     return this.#read(client, key, { timeout_ms, mustSucceed });
   }
 
-  // The client has a copy of its own when it goes on, and others may have written meanwhile.
+  // When the paused client resumes, its near cache holds values that other clients may have overwritten.
   async runWithLongTimeout(client: Cluster): Promise<unknown> {
     const settings = { timeout_ms: LONG_TIMEOUT_MS, mustSucceed: true };
     return await Promise.all(this.#config.caches.keys.map((key) => this.#readFromNearCache(client, key, settings)));
@@ -96,7 +99,8 @@ export class CacheWorkload implements ClientWorkload {
   }
 
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
-    // Check this before any client asks a cache for a key: the lines of dead caches have to open by themselves.
+    // Check this before any client reads a key, because the cache lines of dead caches must be released without a
+    // request.
     await this.#waitUntilUnblocked(client, timeout_ms);
     for (const key of this.#config.caches.keys)
       for (const node of this.#cluster.ids) {
@@ -135,8 +139,10 @@ export class CacheWorkload implements ClientWorkload {
   }
 
   /**
-   * Owner and backup were lost together, so the value in the row counts again, as if a client had written it. Only writes may be lost that were sent before the
-   * backup was gone. @throws BrokenPromise
+   * Returns the history operation for a data loss. The owner and the backup replica both failed, so the key reverts to
+   * its stored value, as if a client had written that value. Only writes that were sent before the backup replica's
+   * session ended may be lost.
+   * @throws InvariantViolation
    */
   #lossToOperation(
     group: string,
@@ -173,7 +179,7 @@ export class CacheWorkload implements ClientWorkload {
     };
   }
 
-  /** Patient calls and the final reads succeed only if the shard takes the line back. */
+  /** Takes a cache line and ignores its recalls, so later calls succeed only if the shard reclaims the line. */
   #takeLineAndIgnoreRecalls(client: Cluster, key: string): void {
     const mode = this.#actionCount % (2 * ACTIONS_PER_IGNORED_RECALL) === 0 ? TAKE_MODE.X : TAKE_MODE.S;
     this.#cluster.note(`${client.clientId} takes cache line ${key} in mode ${mode} and never relinquishes it`);
@@ -204,10 +210,11 @@ export class CacheWorkload implements ClientWorkload {
 
   #write(client: Cluster, key: string, settings: CacheCallSettings): Promise<unknown> {
     const dice = this.#dice;
-    // Only the process that was asked knows the outcome of a write in memory. When it is gone, no patience helps.
+    // Only the node that received an in-memory write knows its outcome. If that node dies, even a long timeout does not
+    // help, so calls that must succeed use the Raft log.
     if (settings.mustSucceed || dice.happens(QUORUM_WRITE_SHARE)) return this.#writeToLog(client, key, settings);
     const node = dice.pick(['', ...this.#cluster.ids]);
-    // Two writes right after each other can overtake each other on their way to the backup.
+    // Two back-to-back writes can be reordered on their way to the backup replica.
     const writes = Array.from({ length: dice.happens(DOUBLE_WRITE_SHARE) ? 2 : 1 }, () =>
       this.#mutate(client, key, settings, node, {}),
     );
@@ -284,14 +291,14 @@ export class CacheWorkload implements ClientWorkload {
     );
   }
 
-  /** Remembers what a client was told of a key, as a condition for later writes. */
+  /** Records the value and version that a client received, for use as the condition of later writes. */
   #recordVersion(key: string, { value, version }: VersionedValue): VersionedValue {
     const known = { value, version };
     this.#lastVersions.set(key, known);
     return known;
   }
 
-  /** Gives an order to a cache. Clients must not notice any difference. */
+  /** Forces a cache to evict a key, flush its writes or lose its session. Clients must not notice. */
   async #runAdminAction(client: Cluster, key: string): Promise<void> {
     const dice = this.#dice;
     const cluster = this.#cluster;
@@ -302,7 +309,7 @@ export class CacheWorkload implements ClientWorkload {
       () => client.admin('cache', { flush: true }, options),
     ];
     if (this.#config.caches.closesSessions) actions.push(() => this.#closeCacheSession(client, node));
-    // Whether the order had an effect shows in what clients read.
+    // Ignore the error: later reads reveal any harmful effect of the admin request.
     await dice
       .pick(actions)()
       .catch((error: unknown) => {
@@ -310,7 +317,7 @@ export class CacheWorkload implements ClientWorkload {
       });
   }
 
-  /** Ends the session of a cache, of a node or of a client, as that node knows them. */
+  /** Closes the session of a random node cache or near cache, chosen from the sessions that `node` knows. */
   async #closeCacheSession(client: Cluster, node: string): Promise<void> {
     if (!this.#cluster.isUp(node)) return;
     const sessions = this.#cluster.machine(node).node?.groups.sessions.all() ?? [];
@@ -322,7 +329,7 @@ export class CacheWorkload implements ClientWorkload {
     await client.command('session.close', [session.id], { timeout_ms: TIMEOUT_MS_MAX });
   }
 
-  /** Waits until no request waits for a key. @throws BrokenPromise */
+  /** Waits until no key has waiting requests or an orphaned cache line. @throws InvariantViolation */
   async #waitUntilUnblocked(client: Cluster, timeout_ms: number): Promise<void> {
     const { time } = this.#cluster;
     for (const end = time.now() + timeout_ms; ; ) {
@@ -334,7 +341,7 @@ export class CacheWorkload implements ClientWorkload {
     }
   }
 
-  /** Keys for which requests wait, or whose owners are gone. */
+  /** Returns the keys that have waiting requests, or whose owning cache is gone. */
   async #findBlockedKeys(client: Cluster, timeout_ms: number): Promise<string[]> {
     const stuck: string[] = [];
     for (const key of this.#config.caches.keys) {

@@ -1,4 +1,7 @@
-/** The caches of three nodes and that of a program, as clients see them: each key is one register, whichever cache is asked. */
+/**
+ * Tests node caches and near caches through the client API: each key behaves as one register, whichever cache serves
+ * it.
+ */
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
 import { decode } from '../../protocol/codec.js';
@@ -26,7 +29,7 @@ describe('coherent cache', () => {
     const entry = await cluster.result(cache.entry(key, { node }));
     return entry && [entry.value, entry.state, entry.source];
   };
-  /** The value that the cache of that node has of the city, safe or not. */
+  /** Returns the newest value of the key `city` in the node's cache, even if it is not replicated yet. */
   const newestValue = (node: string) => {
     const line = cluster.node(node).cache.host.controller.tryHit('city', 0);
     return line?.newest.value && decode(line.newest.value);
@@ -52,7 +55,8 @@ describe('coherent cache', () => {
       return Math.round((cluster.time.now() - startedAt) / 100);
     };
     await set('city', 'Balikpapan', 'n1');
-    // Eight hops: to the cache and the shard, to the owner and back, to a majority and back, to the cache and the client.
+    // Eight one-way hops: client to cache to shard, round trips to the owner and to a majority, then shard to cache to
+    // client.
     expect(await countHops(cache.get('city', { node: 'n2' }))).to.equal(8);
   });
 
@@ -175,7 +179,8 @@ describe('coherent cache', () => {
     await makeLeader(cluster, 'n2', 'c');
     await makeLeader(cluster, 'n3', ...cluster.groups.slice(1));
     await set('city', 'third', 'n1');
-    // Others hear n1, but n1 hears nothing: neither that its next write is safe, nor that its session has ended.
+    // n1 can send but not receive, so it learns neither that its next write is replicated nor that its session has
+    // ended.
     for (const other of ['n2', 'n3']) cluster.network.block(other, 'n1');
     const pendingWrite = cache.set('city', 'fourth', { node: 'n1' }).catch(() => {});
     await cluster.advance(50);
@@ -196,7 +201,7 @@ describe('coherent cache', () => {
     const pendingWrite = cache.set('city', 'fourth', { node: 'n1' }).catch(() => {});
     await cluster.advance(1750);
     cluster.stop('n1');
-    // By the clock of n1 its session may have ended by now. It asks, hears that the session is open, and then hears nothing more.
+    // By n1's clock its session may have expired. n1 gets one response that the session is open, then nothing more.
     await cluster.advance(1010);
     cluster.network.unblock(other, 'n1');
     cluster.network.block(other, 'n1');
@@ -212,7 +217,7 @@ describe('coherent cache', () => {
     const { process } = cluster.machine('n1');
     if (process === null) throw new Error('n1 is not up');
     const after = process.after.bind(process);
-    // Delay only timers that are that far away: only the end of the session is.
+    // Delay only timers longer than 1.5 s. The session expiry is the only such timer.
     process.after = (delay_ms, task) => after(delay_ms > 1500 ? delay_ms + 1000 : delay_ms, task);
     await cluster.advance(3000);
     for (const other of ['n2', 'n3']) {
@@ -283,7 +288,7 @@ describe('coherent cache', () => {
     await set('city', 'first', 'n1');
     const pausedClient = await cluster.result(cluster.client('asleep'));
     await cluster.until(() => pausedClient.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
-    // The write arrives, but not its answer: the connection is lost while the client sleeps.
+    // The write arrives but its response does not, because the connection is lost while the client is paused.
     cluster.network.block('n1', 'asleep');
     const late = expectFailure(
       cluster,
@@ -530,7 +535,7 @@ describe('coherent cache', () => {
     const former = host.session.id;
     await cluster.result(client.command('session.close', [former]));
     await cluster.until(() => host.session.id > former, STEP_TIMEOUT_MS);
-    // n2 has the entry that opened this session, but does not know that it is committed.
+    // n2 has the log entry that opened the cache's session, but does not know that the entry is committed.
     const { id } = host.session;
     cluster.replica('n1', 'c')?.raft.transferLeadership('n2', cluster.machine('n1').now);
     await cluster.until(() => cluster.leaders('c').includes('n2'), STEP_TIMEOUT_MS);
@@ -542,7 +547,7 @@ describe('coherent cache', () => {
   describe('durability of acknowledged writes across restarts', () => {
     const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 
-    /** Writes every key, each at another node than the one before. */
+    /** Writes `value` to every key, rotating through the nodes. */
     const writeAll = (value: string) =>
       cluster.result(
         Promise.all(KEYS.map((key, i) => cache.set(key, value, { node: cluster.ids[i % cluster.ids.length] ?? '' }))),
@@ -602,7 +607,7 @@ describe('coherent cache', () => {
       expect(older).to.deep.equal([]);
     });
 
-    // A leader that has gone silent is replaced after two seconds at most.
+    // An unresponsive leader is replaced within two seconds.
     for (const [failureKind, crash, gap_ms] of [
       ['dies', (id: string) => cluster.kill(id), 1000],
       ['loses power', (id: string) => cluster.cutPower(id), 2500],
@@ -622,11 +627,11 @@ describe('coherent cache', () => {
 
   describe('durability of acknowledged writes when the owner dies', () => {
     let acknowledged: string[];
-    /** The node that keeps the line of n1; and the third node, which leads all groups. */
+    /** The backup replica of n1. `other` is the third node, which leads all Raft groups. */
     let backup: string;
     let other: string;
 
-    /** Writes without waiting for the answer. */
+    /** Starts a write at n1 without waiting, and records the value if the write is acknowledged. */
     const write = (value: string) => {
       cache.set('city', value, { node: 'n1' }).then(
         () => acknowledged.push(value),
@@ -680,7 +685,7 @@ describe('coherent cache', () => {
 
     it("acknowledges no further write after the owner's session has expired and the backup replica has reported its copies", async () => {
       partition('n1', other);
-      // These writes reach the backup bit by bit, and take longer than the session of n1 lasts.
+      // These writes trickle to the backup replica for longer than n1's session lasts.
       cluster.network.frameFaults = { lose: 0, duplicate: 0, reorder: 0 };
       cluster.network.throttle('n1', backup, 0.5);
       for (let i = 0; i < 100; i++) write(`${i}`);
@@ -696,7 +701,7 @@ describe('coherent cache', () => {
       await cluster.advance(1500);
       partition(backup, other);
       const before = last();
-      // n1 has the entry that ends the session, but does not hear that it is committed.
+      // n1 has the log entry that ends the session, but does not learn that the entry is committed.
       await cluster.until(() => last() > before, 5000);
       cluster.network.block(other, 'n1');
       await cluster.until(() => !isOpen(other), 100);
@@ -718,13 +723,13 @@ describe('coherent cache', () => {
     });
 
     it('does not acknowledge writes if the owner returns to its old backup replica while a new one is being registered', async () => {
-      // The backup is silent, so the other node is to replace it. The shard is being told so.
+      // The backup replica is unresponsive, so n1 starts to register the third node with the shard as its replacement.
       partition('n1', other);
       cluster.network.block(backup, 'n1');
       write('second');
       await cluster.advance(300);
       expect(cluster.node('n1').cache.backupNode).to.equal(other);
-      // Then the other node is out of reach, and the former backup is heard again.
+      // Then the third node becomes unreachable, and the former backup replica responds again.
       cluster.network.unblock(backup, 'n1');
       cluster.network.resetOneSide('n1', other);
       expect(cluster.node('n1').cache.backupNode).to.equal(backup);
@@ -737,14 +742,15 @@ describe('coherent cache', () => {
     });
 
     it('does not acknowledge a write if the backup replica has restarted and lost its earlier copies', async () => {
-      // The next heartbeat of the other node comes soon: the backup hears of it before n1 stands for election.
+      // The third node's next heartbeat is due soon, so the restarted backup replica receives it before n1 starts an
+      // election.
       await cluster.advance(1600);
       partition('n1', other);
       cluster.network.resetOneSide('n1', other);
       cluster.kill(backup);
       cluster.start(backup);
       await cluster.until(() => cluster.machine(backup).node?.cache.host.hasLease() === true, 2000);
-      // n1 has not heard yet that the session of its backup's cache has ended.
+      // n1 has not learned yet that the previous cache session of its backup replica has ended.
       await cluster.until(() => cluster.node('n1').cache.backupNode === backup, 2000);
       write('second');
       await cluster.advance(50);

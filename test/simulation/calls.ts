@@ -1,4 +1,4 @@
-/** Checks every call of simulated clients: its outcome has to be allowed, in time, and true. */
+/** Checks every call of a simulated client: the outcome must be allowed, on time and consistent with the Raft log. */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -6,50 +6,50 @@ import type { SimulatedCluster } from './cluster.js';
 import { ALLOWED_ERRORS } from './fair.js';
 import { InvariantViolation } from './promise.js';
 
-/** A call may end at most this long after its time-out, by the slowest clock, ms. */
+/** Maximum time by which a call may overrun its timeout, as measured by the slowest clock, in ms. */
 const OVERRUN_MS_MAX = 60;
 const SLOWEST_CLOCK_RATE = 0.95;
-/** Outcomes that even a patient call may have: the session has ended, or the disk is full. */
+/** Outcomes that are allowed even for a call whose timeout outlasts all faults. */
 const ALWAYS_ALLOWED_OUTCOMES: ReadonlySet<string> = new Set(['ok', 'SESSION_EXPIRED', 'NO_SPACE']);
-/** A call, and what is expected of it. */
+/** Describes a client call and the outcomes that are allowed for it. */
 export interface CallSpec {
-  /** In a few words. */
+  /** Short description of the call, for the trace and error messages. */
   readonly description: string;
-  /** Longest duration of the call by its client's clock, waits included, ms. */
+  /** Maximum duration of the call by the client's clock, including wait time, in ms. */
   readonly time_ms: number;
-  /** True when the time-out is longer than any fault lasts, so that the call has to succeed. */
+  /** True if the timeout is longer than any fault lasts, so that the call must succeed. */
   readonly mustSucceed: boolean;
-  /** Further codes that are allowed for this call, even if it is patient. */
+  /** Additional error codes that are allowed for this call, even if `mustSucceed` is set. */
   readonly allowedErrors?: ReadonlySet<string>;
 }
 
-/** An answer; and if it tells that, the group that gave the answer, and the index of its log. */
+/** The output of a successful call and, if known, the Raft group and log index that produced it. */
 export interface CallResult<T> {
   readonly output: T;
   readonly from?: { readonly group: string; readonly index: number };
 }
 
-/** Is told how the call ended, at that very moment. */
+/** Callbacks that receive the outcome of a call as soon as it ends. */
 export interface OutcomeListener<T> {
   ok(output: T): void;
   rejected(code: string): void;
   unknown(code: string): void;
 }
 
-/** All calls of a run. */
+/** Runs, counts and checks all client calls of a simulation run. */
 export class CallChecker {
-  /** Number of calls, and of those that succeeded. */
+  /** Number of calls started. `succeeded` counts those that succeeded. */
   attempted = 0;
   succeeded = 0;
   readonly #cluster: SimulatedCluster;
-  /** Group -> the highest index of its log with which a call was answered. */
+  /** The highest log index seen in any response, by Raft group. */
   readonly #highestIndexes = new Map<string, number>();
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
   }
 
-  /** The code that the call ended in, or 'ok'. @throws BrokenPromise */
+  /** Runs and checks a call. Returns 'ok' or the error code. @throws InvariantViolation */
   async call<T>(
     client: Cluster,
     spec: CallSpec,
@@ -98,7 +98,7 @@ export class CallChecker {
     return code;
   }
 
-  /** Checks that no answer is older than one that had been given before the call. @throws BrokenPromise */
+  /** Checks that a response is not older than any response received before the call. @throws InvariantViolation */
   #checkNotStale(
     from: { readonly group: string; readonly index: number },
     before: ReadonlyMap<string, number>,
@@ -113,7 +113,7 @@ export class CallChecker {
     this.#highestIndexes.set(group, Math.max(this.#highestIndexes.get(group) ?? 0, index));
   }
 
-  /** True when a committed entry ends the session. */
+  /** True if a committed entry expires the session. */
   #hasExpired(session: number): boolean {
     return this.#cluster.raftChecker.entries('c').some(({ entry }) => {
       const decoded = decodeEntry(entry);

@@ -1,13 +1,19 @@
-/** A follower that was away gets the entries that it missed, including those that the leader no longer has in memory. Everything else goes on meanwhile. */
+/**
+ * Tests that a lagging follower gets the entries it missed, including those that the leader has only on disk, while the
+ * cluster keeps serving.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { drainQueue, EnqueueLoad, makeLeader, STEP_TIMEOUT_MS, startCluster, waitForConvergence } from './words.js';
 
-/** Limits so low that most of the log is only on disk. */
+/** Limits low enough that most of the Raft log is only on disk. */
 const SETTINGS = { log_cache_bytes_max: 4096, append_bytes_in_flight_max: 16_384, append_bytes_max: 8192 };
 
-/** Most bytes in memory: appended runs and runs that were read back, each with one run more than its limit. The log is three times as long. */
+/**
+ * Maximum bytes of log in memory: appended and re-read entry batches, each one batch over its limit. The log is three
+ * times as large.
+ */
 const MEMORY_MAX = SETTINGS.log_cache_bytes_max + 9 * SETTINGS.append_bytes_max;
 
 describe('follower catch-up after downtime', () => {
@@ -24,7 +30,7 @@ describe('follower catch-up after downtime', () => {
 
   const log = (id: string) => cluster.replica(id, 's0')?.raft.log;
   const applied = (id: string) => cluster.replica(id, 's0')?.applied ?? 0;
-  /** Number of entries of s0 that a node has only on disk. */
+  /** Counts the entries of s0 that a node has only on disk. */
   function countDiskOnlyEntries(id: string): number {
     let entries = 0;
     for (let index = 1; index <= (log(id)?.last ?? 0); index++) if (log(id)?.batchAt(index)?.bytes === null) entries++;

@@ -1,31 +1,34 @@
-/** The part of a seed that changes the members of its cluster. It is drawn after everything else, so that older seeds stay what they were. */
+/**
+ * Generates a seed's membership changes. They are drawn after the older settings, so that existing seeds keep their
+ * behaviour.
+ */
 import type { FaultName } from './mischief.js';
 import { MEMBERSHIP_FAULTS } from './mischief-members.js';
 import type { Dice, SeedConfig, WallClockConfig } from './swarm.js';
 
-/** The share of such seeds: most bugs have nothing to do with members, and show sooner without changes. */
+/** Share of seeds with membership changes. Most bugs are unrelated to membership and appear sooner without them. */
 const MEMBERSHIP_SEED_SHARE = 0.25;
-/** The share of members joining or leaving among all faults. */
+/** Number of membership faults added per existing fault in a seed's fault list. */
 const MEMBERSHIP_FAULT_RATIO = 0.5;
-/** Each of these queues is in another shard, if there are as many shards. */
+/** Queue names that hash to different shards, if the cluster has enough shards. */
 const QUEUES = ['default', 'd', 'b', 'e'] as const;
 
-/** The size of a cluster, and how it may change. */
+/** A seed's shard count, replica placement and membership settings. */
 export interface MembershipConfig {
   readonly shards: number;
-  /** Wanted replicas of each shard. */
+  /** Replication factor of each shard. */
   readonly copies: number;
   /** The zone of each node. Absent from seeds without zones, whose replication factor also never changes. */
   readonly zones?: Readonly<Record<string, string>>;
-  /** A member that has been silent for this long is replaced, ms. */
+  /** Time after which an unresponsive member's replicas are moved to other nodes, in ms. */
   readonly replace_ms: number;
-  /** Nodes that may join; 0: the members never change. */
+  /** Maximum number of nodes that can join. 0 disables membership changes. */
   readonly newcomers: number;
 }
 
 const FIXED_MEMBERSHIP: MembershipConfig = { shards: 1, copies: 3, replace_ms: 300_000, newcomers: 0 };
 
-/** Draws whether a seed's members change, and how. */
+/** Randomly decides whether a seed has membership changes, and adds their settings and faults. */
 export function drawMembershipConfig<S extends Omit<SeedConfig, keyof MembershipConfig | keyof WallClockConfig>>(
   dice: Dice,
   config: S,
@@ -39,7 +42,7 @@ export function drawMembershipConfig<S extends Omit<SeedConfig, keyof Membership
     queues: [first ?? 'default', ...others],
     faults: [...faults, ...drawMembershipFaults(dice, Math.ceil(faults.length * MEMBERSHIP_FAULT_RATIO))],
     shards,
-    // When a shard has only two replicas, none may be on a node whose disk is damaged.
+    // Use two replicas only if no node's disk can be corrupted, because a shard with two replicas needs both.
     copies: dice.pick([3, 3, 3, corruptibleNode === '' ? 2 : 3, 5]),
     replace_ms: dice.pick([3000, 10_000, 300_000]),
     newcomers: 1 + dice.below(4),

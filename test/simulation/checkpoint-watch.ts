@@ -1,6 +1,6 @@
 /**
- * Checks every checkpoint that reaches a disk, whether the node has written it itself or got it as a snapshot: a machine that loads its rows has to have the
- * same state as one that has applied all entries up to the index of the checkpoint.
+ * Checks checkpoints as they reach a disk, whether written locally or received as a snapshot. A state machine that
+ * loads a checkpoint's rows must equal one that applied all entries up to the checkpoint's index.
  */
 
 import type { GroupMachine } from '../../node/services/group-machine.js';
@@ -13,16 +13,16 @@ import { InvariantViolation } from './promise.js';
 import type { CommittedEntry } from './shadow.js';
 import { type StoreContent, unsealValue } from './store-state.js';
 
-/** Entries of lower kinds belong to the core. */
+/** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
-/** Rows that may be loaded for each applied entry, roughly: states are small, and there are many checkpoints of them. */
+/** Approximate number of rows that the checker may load per applied entry. Limits the cost of frequent checkpoints. */
 const ROWS_PER_ENTRY = 4;
 
-/** A machine that applies all committed entries of a group. */
+/** A reference state machine that applies all committed entries of a Raft group. */
 interface ReferenceMachine {
   readonly machine: GroupMachine;
   applied: number;
-  /** Rows that may still be loaded. */
+  /** Remaining number of checkpoint rows that the checker may load for this Raft group. */
   rowBudget: number;
 }
 
@@ -33,7 +33,9 @@ export class CheckpointChecker {
   readonly #limits: MachineLimits;
   readonly #references = new Map<string, ReferenceMachine>();
 
-  /** `entries` returns the committed entries of a group behind `from`, up to `to`. `limits`: those of the nodes. */
+  /**
+   * `entries` returns a Raft group's committed entries after `from`, up to `to`. `limits` must match the nodes' limits.
+   */
   constructor(
     groups: readonly string[],
     entries: (group: string, from: number, to: number) => readonly CommittedEntry[],
@@ -45,11 +47,12 @@ export class CheckpointChecker {
       this.#references.set(group, { machine: createMachine(group, limits), applied: 0, rowBudget: 0 });
   }
 
-  /** Called when a head and its rows are on the disk of a node. @throws BrokenPromise */
+  /** Checks a checkpoint once its metadata and rows are on the disk of node `id`. @throws InvariantViolation */
   onCheckpointWritten(id: string, { group, bytes }: StoredMetadata, { spaces }: StoreContent): void {
     const reference = this.#references.get(group);
     const metadata = decodeCheckpointMetadata(bytes);
-    // Replicas write their checkpoints in no common order. One that is older than the last one cannot be compared.
+    // Replicas write checkpoints independently. The reference state machine cannot rewind, so skip a checkpoint that is
+    // older than its state.
     if (reference === undefined || metadata.index < reference.applied) return;
     const rows = spaces.get(metadata.space) ?? [];
     const entries = this.#entries(group, reference.applied, metadata.index);

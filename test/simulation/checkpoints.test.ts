@@ -1,4 +1,6 @@
-/** Checkpoints: a start reads only what is behind the last one, and older log is removed. */
+/**
+ * Tests checkpoints: a restart replays only the entries after the last checkpoint, and older log segments are deleted.
+ */
 import { expect } from 'chai';
 import { PAGE_KEY } from '../../node/services/messages/rows.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -13,7 +15,7 @@ import {
   waitForLeader,
 } from './words.js';
 
-/** The key prefix of messages among the rows of a group. */
+/** Key prefix of the message rows in a Raft group's stored state. */
 const MESSAGE_KEY_PREFIX = 'messages\0';
 
 describe('checkpoints with small log budgets', () => {
@@ -70,7 +72,7 @@ describe('checkpoints with small log budgets', () => {
   it('keeps the log within its budget under load, even if one Raft group is idle', async () => {
     const idleLastIndex = cluster.replica('n1', 'c')?.raft.log.last;
     const { segment_bytes, budgets } = SMALL_BUDGETS;
-    // In addition to the budget: the segment that is being filled, and the one that was made in advance.
+    // Two segments in addition to the budget: the active one and the preallocated one.
     const segments_max = budgets.log_budget / segment_bytes + 2;
     for (let round = 0; round < 30; round++) {
       await load.waitForAcks(60);
@@ -107,7 +109,7 @@ describe('checkpoints with small log budgets', () => {
       for (const rows of spaces.values())
         for (const { key } of rows) {
           if (!key.toString('latin1').startsWith(MESSAGE_KEY_PREFIX)) continue;
-          // A message that is lent has two rows: its body, and its state.
+          // A message with an unconfirmed delivery has two rows: its body and its state.
           const [queue, store] = PAGE_KEY.decode(key.subarray(MESSAGE_KEY_PREFIX.length));
           written.add(`${queue} ${store}`);
         }

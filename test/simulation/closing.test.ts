@@ -1,4 +1,4 @@
-/** A simulated client that closes in the middle of its work: what was decided stays decided, and everything else is there for others. */
+/** Tests a client that closes while it works: completed jobs stay acknowledged, and all others remain available. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -19,7 +19,7 @@ describe('closing a busy client', () => {
 
   const sleep = (ms: number) => new Promise<void>((resolve) => cluster.time.schedule(ms, resolve, cluster.testProcess));
 
-  /** Handles jobs until `count` of them are done, and then closes the client. Returns the jobs that were done. */
+  /** Processes `count` jobs and then closes the worker's client. Returns the completed jobs. */
   async function processThenClose(
     worker: Cluster,
     count: number,
@@ -29,7 +29,7 @@ describe('closing a busy client', () => {
     const handle = async (job: number) => {
       await sleep(cluster.randomBelow(40) / 10);
       if (done.length < count) done.push(job);
-      // A job that begins after that is never done.
+      // A job that starts after `count` is reached never completes.
       else await new Promise(() => {});
     };
     const work = worker.queue<number>('jobs').work(handle, { concurrency: 16, signals: false, onFailure: () => {} });
@@ -71,7 +71,7 @@ describe('closing a busy client', () => {
     expect(await cluster.result(enqueued)).to.deep.equal([1, 2, 3]);
     await cluster.result(Promise.all([released, closed]));
     expect(await drainQueue(cluster, other.queue())).to.deep.equal([1, 2, 3]);
-    // If the holder had lost the lock, it would stay closed to others for a minute.
+    // If the lock had been lost instead of released, `delay_ms` would block other clients for a minute.
     await cluster.result(other.lock('k').acquire({ wait_ms: 0 }));
   });
 });

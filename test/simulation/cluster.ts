@@ -1,4 +1,7 @@
-/** Real nodes and their clients in one simulated world, which is made from one seed. All promises are checked after every event. */
+/**
+ * Runs real nodes and clients in one simulated environment, generated from a seed. All invariants are checked after
+ * every event.
+ */
 
 import type { Node } from '../../node/node.js';
 import { allMembers } from '../../node/raft/quorum.js';
@@ -12,14 +15,14 @@ import { SimulatedNodes } from './nodes.js';
 import type { SimulatedProcess } from './time.js';
 
 export class SimulatedCluster extends SimulatedNodes {
-  /** Called when a node has done something. */
+  /** Called after each event in which a node's process ran. */
   onNodeActivity: (node: Node, id: string) => void = () => {};
-  /** Called when the process of a client has done something. */
+  /** Called after each event in which a client's process ran. */
   onClientActivity: (name: string) => void = () => {};
   readonly #clientProcesses = new Map<string, SimulatedProcess>();
   readonly #connectedClients = new Map<string, Cluster>();
 
-  /** Starts a client of the cluster: a process with a thread for its deputy. With `identity` it logs in as a user. */
+  /** Starts a client process with a keepalive thread. If `identity` is given, the client logs in as that user. */
   async client(name: string, options: Partial<ConnectOptions> = {}, identity?: ClientIdentity): Promise<Cluster> {
     const process = this.time.createProcess(name, true, this.options.clock?.());
     this.#clientProcesses.set(name, process);
@@ -42,14 +45,14 @@ export class SimulatedCluster extends SimulatedNodes {
     return client;
   }
 
-  /** The process of a client, so that a test can pause it or let it compute. */
+  /** Returns a client's process, so that a test can pause it or block its event loop. */
   processOf(client: string): SimulatedProcess {
     const process = this.#clientProcesses.get(client);
     if (process === undefined) throw new Error(`no client ${client}`);
     return process;
   }
 
-  /** Kills a client for good. */
+  /** Kills a client's process permanently. */
   killClient(name: string): void {
     const process = this.processOf(name);
     this.note(`${name} is killed`);
@@ -58,7 +61,10 @@ export class SimulatedCluster extends SimulatedNodes {
     this.time.schedule(0, () => this.closeWorkers([name]), this.testProcess);
   }
 
-  /** Closes the workers of clients. Otherwise they would listen to the end of this very process, and keep everything here in memory. */
+  /**
+   * Closes the clients' queue workers. Otherwise their exit listeners on the real process keep the whole simulation in
+   * memory.
+   */
   closeWorkers(names: Iterable<string> = this.#connectedClients.keys()): void {
     for (const name of names) {
       const client = this.#connectedClients.get(name) as unknown as {
@@ -68,25 +74,25 @@ export class SimulatedCluster extends SimulatedNodes {
     }
   }
 
-  /** The newest map of the cluster that any running node has applied; undefined before there is one. */
+  /** The newest cluster map that any running node has applied, or undefined if there is none yet. */
   get map(): ClusterMap | undefined {
     const maps = this.#runningNodes().map(({ node }) => node.groups.clusterMap);
     return maps.filter(({ changedIndex }) => changedIndex > 0).sort((a, b) => b.changedIndex - a.changedIndex)[0];
   }
 
-  /** Names of the nodes that lead `group` now. */
+  /** Returns the IDs of the nodes that currently consider themselves leader of `group`. */
   leaders(group: string): string[] {
     return this.#runningNodes()
       .filter(({ node }) => node.groups.replica(group)?.raft.isLeader)
       .map(({ id }) => id);
   }
 
-  /** Nodes that are members of `group` by the last committed configuration, running or not. */
+  /** Returns the members of `group` in its last committed configuration, whether or not they are running. */
   groupMembers(group: string): string[] {
     return allMembers(this.raftChecker.configuration(group)).sort();
   }
 
-  /** True if a majority of the group's voters is running with a clock that is right to within a second. */
+  /** True if a majority of the Raft group's voters are running with a wall clock that is accurate to one second. */
   hasAccurateClockQuorum(group: string): boolean {
     const { voters } = this.raftChecker.configuration(group);
     return (
@@ -94,7 +100,10 @@ export class SimulatedCluster extends SimulatedNodes {
     );
   }
 
-  /** The index that all running members of the group have applied; null while they differ, or while one of them is being restored. */
+  /**
+   * Returns the index that all running members of the Raft group have applied, or null if they differ or one is being
+   * restored.
+   */
   convergedIndex(group: string): number | null {
     const replicas = this.#runningReplicas(group);
     const applied = new Set(replicas.map(({ suspended, applied: index }) => (suspended ? -1 : index)));
@@ -102,12 +111,12 @@ export class SimulatedCluster extends SimulatedNodes {
     return applied.size === 1 && index >= 0 ? index : null;
   }
 
-  /** The hashes of a group's state on all running members. */
+  /** Returns the state hash of the Raft group on each running member. */
   fingerprints(group: string): string[] {
     return this.#runningReplicas(group).map(({ machine }) => machine.fingerprint());
   }
 
-  /** Checks the nodes that have done something since the last call. @throws BrokenPromise, InvariantError */
+  /** Checks the nodes that have run since the last call. @throws InvariantViolation, InvariantError */
   protected override check(): void {
     if (this.failure !== null) throw this.failure;
     const { activeProcesses } = this.time;

@@ -1,4 +1,4 @@
-/** A running cluster compares its replicas, reports a difference, and repairs it only when that is safe. */
+/** Tests that a running cluster compares its replicas, reports a difference, and repairs it only if that is safe. */
 import { expect } from 'chai';
 import { alterLastByte } from '../stored-rows.js';
 import { SimulatedCluster } from './cluster.js';

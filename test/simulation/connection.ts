@@ -1,4 +1,6 @@
-/** A simulated TCP connection: two ends, the bytes on their way between them, and the ways in which the connection can end. */
+/**
+ * A simulated TCP connection: its two endpoints, the bytes in flight between them, and the ways in which it can close.
+ */
 
 import type { Socket, SocketHandlers } from '../../protocol/env.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -6,28 +8,30 @@ import { decodeMessage } from '../../protocol/wire.js';
 import type { FrameFaults, SimulatedNetwork } from './network.js';
 import type { SimulatedProcess } from './time.js';
 
-/** `write` asks to wait when more bytes than this are on their way. */
+/** `write` signals backpressure if more than this number of bytes are in flight. */
 const HIGH_WATER_BYTES = 64 << 10;
-/** Longest additional delay of a frame that others overtake, ms. */
+/** Maximum extra delay of a reordered frame, in ms. */
 const REORDER_DELAY_MS_MAX = 30;
-/** The second copy of a frame may arrive when much has changed: how often that happens, and after how long at most, ms. */
+/** Probability that a duplicated frame arrives much later, up to `STALE_DUPLICATE_MS_MAX`. */
 const STALE_DUPLICATE_SHARE = 0.05;
 const STALE_DUPLICATE_MS_MAX = 4000;
-/** On a link with a speed limit, bytes arrive in pieces of this size, as large as a TLS record. */
+/** On a throttled link, bytes arrive in pieces of this size, which is that of a TLS record. */
 const THROTTLED_PIECE_BYTES = 16 << 10;
-/** Bytes of the length before each frame. */
+/** Size of the length prefix of each frame. */
 const PREFIX_BYTES = 4;
 
-/** What is sent: bytes, or the news that no more bytes come, or that the other end is gone. */
+/** Data in flight, or a signal that the sender has ended, closed or reset the connection. */
 interface Packet {
   readonly payload: Buffer | 'end' | 'close' | 'reset';
   readonly arrivesAt: number;
 }
 
 export class Connection {
-  /** True when the connection was made by a client, even if that is a member too: one that asks to join, or relays a client. */
+  /**
+   * True if the connection was opened in the client role. A member does that to join the cluster or to proxy a client.
+   */
   isClientConnection = false;
-  /** True if a firewall has lost its state: nothing passes any more, and neither end is notified. */
+  /** True if a firewall has lost the connection's state: it drops all traffic, and neither endpoint is notified. */
   isBlackholed = false;
   readonly initiator: SimulatedSocket;
   readonly acceptor: SimulatedSocket;
@@ -47,35 +51,35 @@ export class Connection {
     return (initiator === a && acceptor === b) || (initiator === b && acceptor === a);
   }
 
-  /** Delivers what has waited for the end of a block. */
+  /** Delivers the packets that were held back while the link was blocked. */
   deliverPending(): void {
     this.initiator.deliver();
     this.acceptor.deliver();
   }
 
-  /** Both sides see a reset. */
+  /** Resets the connection at both endpoints. */
   reset(): void {
     this.initiator.emitClose(createResetError());
     this.acceptor.emitClose(createResetError());
   }
 
-  /** Only the process `name` sees a reset. */
+  /** Resets the connection at the endpoint of process `name`. The peer notices only when the reset reaches it. */
   drop(name: string): void {
     for (const end of [this.initiator, this.acceptor]) if (end.process?.name === name) end.drop();
   }
 
-  /** Breaks the connection in the middle of a transfer: the next bytes of each side arrive in part, then both sides see a reset. */
+  /** Breaks the connection in mid-transfer: part of each side's next bytes arrives, and then both sides see a reset. */
   truncate(): void {
     this.initiator.truncate();
     this.acceptor.truncate();
   }
 
-  /** The process at one end has ended. The other end learns that only if `told` is true. */
+  /** Closes the endpoint of a process that has exited. The peer receives a reset only if `notifyPeer` is true. */
   onProcessExit(process: SimulatedProcess, notifyPeer: boolean): void {
     for (const end of [this.initiator, this.acceptor]) if (end.process === process) end.onProcessExit(notifyPeer);
   }
 
-  /** The machine at one end has been restarted, and does not know this connection. */
+  /** Marks the connection as unknown to machine `name`, which has rebooted. */
   onReboot(name: string): void {
     for (const end of [this.initiator, this.acceptor]) if (end.process?.name === name && end.isClosed) end.onReboot();
   }
@@ -85,7 +89,7 @@ export class Connection {
   }
 }
 
-/** One end of a connection, as its process uses it. */
+/** One endpoint of a simulated connection, which its process uses as a socket. */
 class SimulatedSocket implements Socket {
   readonly remote: string;
   certified?: boolean;
@@ -94,9 +98,9 @@ class SimulatedSocket implements Socket {
   process: SimulatedProcess | null;
   handlers: SocketHandlers | null = null;
   peer: SimulatedSocket | null = null;
-  /** True when the process has seen the connection close, or has ended. */
+  /** True once the owning process has seen the connection close, or has exited. */
   isClosed = false;
-  /** True when the process wants no more events. */
+  /** True once the owning process has destroyed the socket, and so receives no more data. */
   destroyed = false;
   #outbox: Packet[] = [];
   #queuedBytes = 0;
@@ -105,9 +109,9 @@ class SimulatedSocket implements Socket {
   #needsDrain = false;
   #ended = false;
   #shouldTruncate = false;
-  /** True when the machine does not know the connection any more: whoever sends to it gets a reset. */
+  /** True if the machine has rebooted and forgotten the connection, so it responds to any packet with a reset. */
   #isForgotten = false;
-  /** True once the first frame was sent: later ones may be lost. */
+  /** True once the first frame has been sent. Frame faults apply only to later frames. */
   #hasSentFirstFrame = false;
 
   constructor(network: SimulatedNetwork, connection: Connection, process: SimulatedProcess | null, remote: string) {
@@ -171,7 +175,7 @@ class SimulatedSocket implements Socket {
     if (!this.isClosed) this.process?.run(() => this.handlers?.open());
   }
 
-  /** Lets the process see the connection close. */
+  /** Delivers the close event to the owning process. */
   emitClose(error: Error | null): void {
     if (this.isClosed) return;
     this.isClosed = true;
@@ -180,7 +184,7 @@ class SimulatedSocket implements Socket {
     this.#connection.removeIfClosed();
   }
 
-  /** The process has ended. */
+  /** Closes the endpoint because its process has exited. Sends a reset if `notifyPeer` is true. */
   onProcessExit(notifyPeer: boolean): void {
     if (this.isClosed) return;
     this.isClosed = true;
@@ -188,7 +192,7 @@ class SimulatedSocket implements Socket {
     this.#connection.removeIfClosed();
   }
 
-  /** Lets the process see a reset. The other side sees one too, as soon as the news reaches it. */
+  /** Delivers a reset to the owning process, and sends a reset to the peer. */
   drop(): void {
     if (this.isClosed) return;
     this.emitClose(createResetError());
@@ -200,7 +204,7 @@ class SimulatedSocket implements Socket {
     this.peer?.deliver();
   }
 
-  /** The bytes that are on their way, or that are sent next, arrive in part. Then the connection is closed. */
+  /** Delivers only part of the bytes in flight, or of the next write, and then resets the connection. */
   truncate(): void {
     if (this.isClosed) return;
     const first = this.#outbox[0];
@@ -213,7 +217,7 @@ class SimulatedSocket implements Socket {
     this.#sendTruncated(first.payload);
   }
 
-  /** Delivers what has arrived and is not blocked. The receiver may pause in between. */
+  /** Delivers the packets that are due, unless the link is blocked. The receiver can pause between packets. */
   deliver(): void {
     const { peer } = this;
     if (peer === null || this.#connection.isBlackholed) return;
@@ -222,7 +226,7 @@ class SimulatedSocket implements Socket {
       const first = this.#outbox[0];
       if (first === undefined || first.arrivesAt > this.#network.time.now()) break;
       if (!peer.isClosed && !peer.canReceive(first.payload)) break;
-      // A machine without power neither accepts nor answers. What was sent to it is sent again until it is back.
+      // A machine without power neither accepts nor rejects packets. TCP retransmits them until the machine is back.
       if (peer.isClosed && !peer.#isForgotten && this.#network.isPoweredOff(peer.process?.name ?? '')) break;
       this.#outbox.shift();
       if (peer.isClosed) {
@@ -237,7 +241,7 @@ class SimulatedSocket implements Socket {
     }
   }
 
-  /** True when the process can receive this now. */
+  /** True if the owning process can receive this packet now. */
   canReceive(payload: Packet['payload']): boolean {
     return this.handlers !== null && (!this.#paused || payload === 'close' || payload === 'reset');
   }
@@ -250,17 +254,17 @@ class SimulatedSocket implements Socket {
       peer.emitClose(null);
     } else {
       this.#queuedBytes -= payload.length;
-      // From now on the sender may overwrite its buffer, and another copy may be on its way.
+      // Copy the bytes, because the sender can now reuse its buffer and a duplicate frame may still be in flight.
       const chunk = Buffer.from(payload);
       peer.process?.run(() => peer.#emitData(chunk), 'input', this.#connection);
     }
   }
 
-  /** Passes bytes to the process. They are lost if it has destroyed its end without reading them. */
+  /** Passes bytes to the owning process, or discards them if it has destroyed the socket. */
   #emitData(chunk: Buffer): void {
     if (this.destroyed) return;
     this.handlers?.data(chunk);
-    // Overwrites the buffer, as a real socket may: code that keeps a part of it will notice.
+    // Overwrite the buffer, as a real socket may, to expose code that keeps a reference to it.
     chunk.fill(0xee);
   }
 
@@ -273,7 +277,7 @@ class SimulatedSocket implements Socket {
     );
   }
 
-  /** Returns the time until all of it arrives, ms. */
+  /** Sends bytes, possibly split into several packets. Returns the delay until the last one arrives, in ms. */
   #sendBytes(data: Buffer): number {
     const network = this.#network;
     const isSlow = network.transmissionDelay(this.process?.name ?? '', this.peer?.process?.name ?? '', 1) > 0;
@@ -290,7 +294,7 @@ class SimulatedSocket implements Socket {
     return this.#send(data.subarray(at));
   }
 
-  /** Shows a frame to whoever looks on. What is blocked waits for longer than anybody knows. */
+  /** Reports a frame to the network's observer. The delay is null for a lost frame, and on a blocked link. */
   #reportFrame(frame: Buffer, ms: number | null): void {
     const { onFrameInFlight } = this.#network;
     if (onFrameInFlight === null) return;
@@ -298,7 +302,7 @@ class SimulatedSocket implements Socket {
     onFrameInFlight(from, to, frame.subarray(PREFIX_BYTES), this.#network.isBlocked(from, to) ? null : ms);
   }
 
-  // A write between members consists of whole frames. Each is shown to the tap.
+  // A write between members consists of whole frames. Splits it, and passes each frame to the network's tap.
   #splitFrames(data: Buffer): Buffer[] {
     const { tap } = this.#network;
     const frames: Buffer[] = [];
@@ -340,8 +344,8 @@ class SimulatedSocket implements Socket {
   }
 
   /**
-   * Returns the time until it arrives, ms. `late_ms`: an additional delay, in which others may overtake it; everything else arrives in the order in which it
-   * was sent.
+   * Queues a packet, and returns the delay until it arrives, in ms. Packets arrive in order, except that later packets
+   * can overtake this one during the extra delay `late_ms`.
    */
   #send(payload: Packet['payload'], late_ms = 0): number {
     const network = this.#network;
@@ -363,7 +367,7 @@ class SimulatedSocket implements Socket {
   }
 }
 
-/** True when the first frame of a connection is the hello of a client. */
+/** True if the first frame of a connection is a hello in the client role. */
 function isClientHello(data: Buffer): boolean {
   const message = decodeMessage(data.subarray(PREFIX_BYTES, PREFIX_BYTES + data.readUInt32BE(0)));
   return message.kind === 'hello' && message.role === 'client';

@@ -1,4 +1,7 @@
-/** A bug in one operation stops only the replicas that hit it, and the cluster recovers without losing data. */
+/**
+ * Tests that a bug in one operation stops only the replicas that hit it, and that the cluster recovers without data
+ * loss.
+ */
 import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -19,7 +22,7 @@ describe('an exception during apply', () => {
   let faults: SoftwareFaults;
   const queue = (group = 's0') => faults.client.queue(faults.queueIn(group));
   const run = <T>(call: Promise<T>) => faults.cluster.result(call);
-  /** Sends a command that throws, and resolves to its error or to 'done'. */
+  /** Sends a command that throws during apply. Resolves to its error code, or to 'done' if it succeeds. */
   const sendPoison = () =>
     queue()
       .produce('poison', { timeout_ms: 60_000 })

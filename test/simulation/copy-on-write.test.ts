@@ -1,4 +1,4 @@
-/** A cluster on full copy-on-write file systems, where no write succeeds, not even into a preallocated segment. */
+/** Tests a cluster on full copy-on-write file systems, where every write fails, even into a preallocated segment. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -14,7 +14,10 @@ describe('a full copy-on-write disk', () => {
     client = await cluster.result(cluster.client('a'));
   }
 
-  /** With 'sync', the bytes reach the page cache and may never reach the disk. */
+  /**
+   * Fills a node's disk so that `operation` fails. With 'sync', writes reach the page cache but may never reach the
+   * disk.
+   */
   function fillDisk(id: string, operation: DiskOperation = 'write'): void {
     const { faults } = cluster.disk(id);
     faults.setFreeSpace(0);

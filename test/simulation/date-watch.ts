@@ -1,29 +1,37 @@
 /**
- * Compares dates with the true date at which each entry was made. Dates never go back. Nothing that is due at a date comes early; and it comes late only where
- * an entry says that nobody knew how long the cluster was stopped.
+ * Compares a Raft group's wall-clock time with the true time at which each entry was created. It must never decrease. A
+ * timed event must not fire early, and may fire late only if an entry records that the duration of a cluster outage is
+ * unknown.
  */
 import type { DecodedEntry } from '../../node/services/entry.js';
 import { InvariantViolation } from './promise.js';
 
-/** Nothing may come earlier than due by more than this, ms. */
+/** Maximum time by which a timed event may fire early, in ms. */
 export const EARLY_MS_MAX = 1000;
-/** Nothing may come later than due by more than this when dates alone decide, ms. */
+/** Maximum time by which a timed event may fire late while the wall-clock time is known, in ms. */
 const LATE_MS_MAX = 2000;
 
 export class WallTimeChecker {
   #wallTime = 0;
-  /** How far dates were behind the true ones when entries were made, ms: at most, and at least since the last entry that knew the date. */
+  /**
+   * Largest lag of the Raft group's wall-clock time behind true time so far, in ms. `#lag_min` is the smallest lag
+   * since the time last became known.
+   */
   #lag_max = Number.NEGATIVE_INFINITY;
   #lag_min = Number.POSITIVE_INFINITY;
   #isKnown = true;
 
-  /** An entry has been applied at that date. `made`: the true date at which its leader made it; undefined if that was not seen. @throws BrokenPromise */
+  /**
+   * Checks an entry that was applied at wall-clock time `wallTime`. `createdAt` is the true time at which the leader
+   * created it, or undefined if that was not observed.
+   * @throws InvariantViolation
+   */
   onApplied(entry: DecodedEntry | undefined, wallTime: number, createdAt: number | undefined): void {
     if (wallTime < this.#wallTime)
       throw new InvariantViolation(`wall-clock time decreased from ${this.#wallTime} to ${wallTime}`);
     this.#wallTime = wallTime;
     if (entry?.kind === 'date') {
-      // With a spread, the clocks disagree, and dates may be late by as much.
+      // A nonzero spread means that the clocks disagree, and the wall-clock time can lag by that much.
       const isKnown = entry.wall !== 0 && (entry.spread ?? 0) === 0;
       if (!this.#isKnown || !isKnown || entry.isClockReset) this.#lag_min = Number.POSITIVE_INFINITY;
       this.#isKnown = isKnown;

@@ -1,4 +1,7 @@
-/** Dates follow the wall clocks of a majority, even while all nodes are stopped; and a single wrong clock changes nothing. */
+/**
+ * Tests that a Raft group's wall-clock time follows the majority of clocks, even across downtime, and ignores a single
+ * wrong clock.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -16,7 +19,7 @@ describe('replicated wall-clock time', () => {
     cluster = await startCluster(options);
     client = await cluster.result(cluster.client('a'));
   };
-  /** Makes an entry in the log of s0, and returns its date, ms since the first one. */
+  /** Appends an entry to the log of s0 and returns its wall-clock time, in ms since the first entry. */
   const appendAndGetWallTime = async () => {
     await cluster.result(client.queue().enqueue('x'));
     const machine = cluster.replica(await waitForLeader(cluster), 's0')?.machine;

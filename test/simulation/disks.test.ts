@@ -1,4 +1,7 @@
-/** Disks that fail, lose what was not synced, are slow, or are gone: a node never goes on with less than it has promised. */
+/**
+ * Tests disks that fail, are slow, lose unsynced data or are lost. A node must never continue without data that it has
+ * acknowledged.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { SimulatedCluster } from './cluster.js';
@@ -18,7 +21,7 @@ describe('disk faults', () => {
 
   const diskFaults = (id: string) => cluster.disk(id).faults;
 
-  /** Checks that nothing that was acknowledged is lost or there twice, and that all replicas agree. */
+  /** Asserts that no acknowledged message is lost or duplicated, and that all replicas converge. */
   async function expectNothingLost(): Promise<void> {
     await load.stop();
     const bodies = (await drainQueue(cluster, client.queue())) as number[];
@@ -199,7 +202,7 @@ describe('disk faults', () => {
           );
         }
         await load.waitForAcks(50);
-        // With this node there would be a majority.
+        // If the node with the lost disk counted, there would be a majority.
         cluster.kill('n2');
         cluster.start(id);
         await cluster.advance(5000);

@@ -1,4 +1,4 @@
-/** Commands to one queue run in the order of the calls, however the client batches them. */
+/** Tests that commands to one queue run in call order, however the client batches them. */
 import { expect } from 'chai';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import type { Cluster } from '../../protocol/client/types.js';

@@ -1,8 +1,8 @@
 import type { WorkloadName } from './swarm.js';
 
 /**
- * Seeds that once broke a promise, and what was wrong then. `work`: what clients did, where the seed did not choose it. A change of the simulator changes what
- * each seed does, so every bug has a test of its own too.
+ * Seeds that once violated an invariant, with the bug that each found. `work` is the workload, if it was forced. Any
+ * change to the simulator changes what a seed does, so every bug also has its own test.
  */
 export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: WorkloadName; readonly bug: string }[] = [
   { seed: 1, bug: 'a flipped bit in identity.json went undetected, so members rejected each other permanently' },

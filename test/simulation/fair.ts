@@ -1,4 +1,4 @@
-/** Errors that a client may get although it did nothing wrong. */
+/** Error codes that faults can cause for any client call, even a valid one. */
 export const ALLOWED_ERRORS: ReadonlySet<string> = new Set([
   'NO_LEADER',
   'NOT_LEADER',

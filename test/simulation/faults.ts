@@ -1,16 +1,18 @@
-/** Faults of a simulated disk that tests can order: calls that fail, slow calls, a full disk, and misdirected writes. */
+/**
+ * Faults that tests can inject into a simulated disk: failing calls, slow calls, a full disk and misdirected writes.
+ */
 import type { File, FileError, FileSystem } from '../../node/world/world.js';
 
-/** A call that can fail or be slow. */
+/** The name of a file system operation that can be made to fail or be slow. */
 export type DiskOperation = keyof FileSystem | keyof File;
 
-/** The calls that a fault is about: one kind of call, on paths that contain `path` (default: on any path). */
+/** Selects the calls that a fault affects: one operation, on paths that contain `path` (default: any path). */
 export interface DiskCallFilter {
   readonly operation: DiskOperation;
   readonly path?: string;
 }
 
-/** A call as it is made. */
+/** One call to the simulated file system. */
 export interface DiskCall {
   readonly operation: DiskOperation;
   readonly path: string;
@@ -31,7 +33,7 @@ interface CallHook extends DiskCallFilter {
   skip: number;
 }
 
-/** An error that the simulated system returns. */
+/** An error of the simulated file system, with a code such as EIO. */
 export class SimulatedFileError extends Error implements FileError {
   override readonly name = 'SimulatedFileError';
   readonly code: string;
@@ -43,54 +45,56 @@ export class SimulatedFileError extends Error implements FileError {
 }
 
 export class DiskFaults {
-  /** Bytes by which files may still grow. */
+  /** Free disk space, in bytes. */
   free_bytes = Number.POSITIVE_INFINITY;
   #failures: InjectedFailure[] = [];
   #delays: InjectedDelay[] = [];
   #hooks: CallHook[] = [];
   #misdirections: { path: string; shift_bytes: number }[] = [];
-  /** Successful syncs since a write was misdirected; Infinity if none was. Before the second sync nobody can notice it. */
+  /**
+   * Number of successful syncs since a write was misdirected, or Infinity if none was. A node cannot detect the
+   * misdirected write before the second sync.
+   */
   syncsSinceMisdirect = Number.POSITIVE_INFINITY;
-  /** Called for each fault that a call meets. */
+  /** Called with the fault's name whenever a fault affects a call. */
   onFault: (fault: string) => void = () => {};
 
-  /** Lets the next `times` calls (default: 1) fail, after `skip` calls (default: 0) that succeed. */
+  /** Makes `times` matching calls fail (default: 1), after `skip` matching calls have succeeded (default: 0). */
   fail(fault: DiskCallFilter & { code: string; skip?: number; times?: number }): void {
     this.#failures.push({ ...fault, skip: fault.skip ?? 0, times: fault.times ?? 1 });
   }
 
-  /** Lets all further calls of this kind take that long. */
+  /** Makes all further matching calls take `ms` milliseconds. */
   slow(fault: DiskCallFilter & { ms: number }): void {
     this.#delays.push(fault);
   }
 
-  /** Ends all delays. */
   clearDelays(): void {
     this.#delays = [];
   }
 
-  /** Leaves room for that many bytes. A write that needs more fails with ENOSPC after the part that fits. */
+  /** Sets the free disk space. A write that needs more stores the part that fits, and fails with ENOSPC. */
   setFreeSpace(bytes: number): void {
     this.free_bytes = bytes;
   }
 
-  /** Runs `action` when such a call has just begun, after `skip` other ones. */
+  /** Runs `action` once, just after a matching call has started. The first `skip` matching calls are ignored. */
   onCall(filter: DiskCallFilter & { skip?: number }, action: () => void): void {
     this.#hooks.push({ ...filter, skip: filter.skip ?? 0, action });
   }
 
-  /** A call has begun: returns the action that was ordered for it, or null. */
+  /** Removes and returns the action that `onCall` registered for this call, or returns null. */
   takeHook(call: DiskCall): (() => void) | null {
     const at = this.#hooks.findIndex((hook) => matchesCall(hook, call) && hook.skip-- === 0);
     return at < 0 ? null : (this.#hooks.splice(at, 1)[0]?.action ?? null);
   }
 
-  /** Lets the next write to `path` land `by` bytes away from its place. */
+  /** Makes the next write to `path` land `shift_bytes` away from its intended offset. */
   misdirect(path: string, shift_bytes: number): void {
     this.#misdirections.push({ path, shift_bytes });
   }
 
-  /** Ends all faults, and makes room. */
+  /** Clears all injected faults, and makes the free space unlimited. */
   heal(): void {
     this.#failures = [];
     this.#delays = [];
@@ -99,7 +103,7 @@ export class DiskFaults {
     this.free_bytes = Number.POSITIVE_INFINITY;
   }
 
-  /** The error that was ordered for this call, or null. */
+  /** Returns the error to inject into this call, or null. */
   failureOf(call: DiskCall): SimulatedFileError | null {
     for (const failure of this.#failures) {
       if (!matchesCall(failure, call) || failure.times === 0) continue;
@@ -111,7 +115,7 @@ export class DiskFaults {
     return null;
   }
 
-  /** The delay that was ordered for this call, ms. */
+  /** Returns the delay to inject into this call, in ms. */
   delayOf(call: DiskCall): number {
     return this.#delays.reduce(
       (longest, delay) => (matchesCall(delay, call) ? Math.max(longest, delay.ms) : longest),
@@ -119,7 +123,7 @@ export class DiskFaults {
     );
   }
 
-  /** The number of bytes by which a file may grow, out of those that it wants. */
+  /** Allocates up to `bytes` of the free space, and returns the number of bytes granted. */
   allocate(bytes: number): number {
     const granted = Math.min(bytes, this.free_bytes);
     this.free_bytes -= granted;
@@ -127,8 +131,8 @@ export class DiskFaults {
   }
 
   /**
-   * How far this write lands from its place, bytes. Zeros are never misdirected: at the end of a log they could erase what was acknowledged without a trace,
-   * and only a second copy could show it.
+   * Returns how far this write lands from its intended offset, in bytes. All-zero writes are never misdirected: at the
+   * end of a log they could erase acknowledged data without a trace, which only another replica could detect.
    */
   takeMisdirection(path: string, data: Buffer): number {
     const at = this.#misdirections.findIndex((misdirection) => misdirection.path === path);

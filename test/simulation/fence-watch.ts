@@ -1,10 +1,12 @@
-/** Checks the committed log of a group entry by entry: no command may be executed with a token that is older than one seen before it. */
+/**
+ * Checks a Raft group's committed log: no command may execute with a fencing token that is older than one already seen.
+ */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { parseFence } from '../../protocol/fence.js';
 import { InvariantViolation } from './promise.js';
 
-/** With these codes, the command was refused before its token was checked. */
+/** Error codes with which a command is rejected before its fencing token is checked. */
 const NOT_EXECUTED_CODES: ReadonlySet<string> = new Set([
   'INVALID',
   'LANE_GAP',
@@ -16,12 +18,12 @@ const NOT_EXECUTED_CODES: ReadonlySet<string> = new Set([
 ]);
 
 export class FenceChecker {
-  /** Lock -> the greatest token that counts as seen. */
+  /** The highest fencing token seen so far, by lock name. */
   readonly #highestTokens = new Map<string, number>();
-  /** Commands that were executed: a repeat is answered from the record. */
+  /** Commands that have already executed. A retry returns the cached response, so its token is not checked again. */
   readonly #executedCommands = new Set<string>();
 
-  /** An entry has been applied. @throws BrokenPromise */
+  /** Checks the fencing token of an entry that was just applied. @throws InvariantViolation */
   onApplied(entry: Buffer, { session, lane, outcome }: ApplyResult): void {
     const decoded = decodeEntry(entry);
     if (decoded === undefined || !('envelope' in decoded) || outcome === undefined) return;

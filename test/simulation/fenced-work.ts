@@ -1,4 +1,6 @@
-/** What locks protect in lock seeds: data that holders read, change and write back with the tokens of their locks. */
+/**
+ * The resources that locks protect in the lock workload. Holders read, modify and write them with their fencing tokens.
+ */
 import type { Cluster } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { CallResult } from './calls.js';
@@ -9,13 +11,13 @@ import type { LockCalls } from './lock-calls.js';
 import { InvariantViolation } from './promise.js';
 import type { Dice } from './swarm.js';
 
-/** The answer to a client with an old token. */
+/** The error code for a request with a stale fencing token. */
 export const FENCED: ReadonlySet<string> = new Set(['FENCED']);
-/** Longest wait for an update, ms. */
+/** Maximum time that a lock holder waits for its update of the counter, in ms. */
 const UPDATE_WAIT_MS = 300;
-/** Most fences that are remembered, to be used again when they are old. */
+/** Maximum number of recent fences that are kept for reuse after they have become stale. */
 const FENCES_MAX = 8;
-/** Locks whose tokens are used at once: more than a shard remembers before it needs a floor. PILE_AT_ONCE of them at a time, with this time-out, ms. */
+/** Number of locks in a flood of fencing tokens: more than a shard stores before it needs a low-water mark. */
 const FLOOD_LOCKS = 1100;
 const FLOOD_CONCURRENCY = 50;
 const FLOOD_TIMEOUT_MS = 6000;
@@ -28,14 +30,13 @@ export class FencedResources {
   readonly #locks: LockCalls;
   readonly #timeout: () => number;
   readonly #counter: FencedCounter;
-  /** Tokens with which a client is changing the cell: no lock can put in order what one holder does twice at the same time. */
+  /** Fencing tokens with a counter update in flight. A lock cannot serialize concurrent updates by the same holder. */
   readonly #updatingTokens = new Set<number>();
-  /** The last fences that were used. */
   readonly #recentFences: string[] = [];
-  /** A holder that the cell has refused while it held the lock. */
+  /** The first hold whose update the counter rejected although the client still held the lock. */
   #wronglyRejected: ClientHold | undefined;
 
-  /** `far_ms`: longest time that a message to the cell takes. `timeout` draws the time-out of a call, ms. */
+  /** `delay_ms_max` is the maximum one-way delay to the counter. `timeout` returns a random call timeout, in ms. */
   constructor(cluster: SimulatedCluster, dice: Dice, locks: LockCalls, delay_ms_max: number, timeout: () => number) {
     this.#cluster = cluster;
     this.#dice = dice;
@@ -44,7 +45,7 @@ export class FencedResources {
     this.#counter = new FencedCounter(cluster.time, dice, delay_ms_max);
   }
 
-  /** @throws BrokenPromise */
+  /** Checks that the counter lost no update and rejected no current lock holder. @throws InvariantViolation */
   check(): void {
     if (this.#counter.lost > 0)
       throw new InvariantViolation(`Fencing: ${this.#counter.lost} updates of the counter were lost`);
@@ -54,12 +55,12 @@ export class FencedResources {
       );
   }
 
-  /** A lock was used: its fence may be used again once it is old. */
+  /** Records a fence, so that `readWithOldFence` can reuse it after it has become stale. */
   recordFence(fence: string): void {
     if (this.#recentFences.push(fence) > FENCES_MAX) this.#recentFences.shift();
   }
 
-  /** Sends requests to the queue with a token that may be old, or belong to another kind of lock. They only read. */
+  /** Sends a read with a recently used fence, which can be stale or belong to another kind of lock. */
   async readWithOldFence(client: Cluster): Promise<void> {
     const fence = this.#recentFences[this.#dice.below(Math.max(1, this.#recentFences.length))];
     if (fence === undefined) return;
@@ -81,7 +82,7 @@ export class FencedResources {
     );
   }
 
-  /** Uses the tokens of many locks, so that the shard gets a floor and can forget them. */
+  /** Uses the fencing tokens of many locks, so that the shard must set a low-water mark and discard them. */
   async floodWithTokens(client: Cluster): Promise<void> {
     const timeout_ms = FLOOD_TIMEOUT_MS;
     const { index } = await client.read('lock.list', ['', 0, 1], { timeout_ms }).catch(() => ({ index: 0 }));
@@ -98,7 +99,7 @@ export class FencedResources {
     this.#cluster.count('fences piled up');
   }
 
-  /** Adds one to a number outside of the cluster. Does not wait for an update that takes too long. */
+  /** Increments the counter outside the cluster. Stops waiting for the update after `UPDATE_WAIT_MS`. */
   async incrementCounter(hold: ClientHold): Promise<void> {
     const { client, handle } = hold;
     if (!('token' in handle) || this.#updatingTokens.has(handle.token)) return;
@@ -114,7 +115,7 @@ export class FencedResources {
     this.check();
   }
 
-  /** Appends the number of messages to the queue. As long as the lock is held, nobody else appends or takes any. */
+  /** Reads the queue's size and enqueues it as a message. The lock prevents other clients from changing the queue. */
   async updateQueue(hold: ClientHold): Promise<void> {
     const { client, handle } = hold;
     if (!('fence' in handle)) return;
@@ -146,13 +147,13 @@ export class FencedResources {
     await this.#locks.calls.call(client, createSpec(`enqueue ${size}`), write, listener);
   }
 
-  /** A client that is told FENCED must not be the holder. @throws BrokenPromise */
+  /** Checks that a client that received FENCED no longer holds the lock. @throws InvariantViolation */
   checkFenced(hold: ClientHold): void {
     if (this.#locks.clientHolds.isHeld(hold))
       throw new InvariantViolation(`Fencing: ${hold.owner} received FENCED although it holds ${hold.handle.name}`);
   }
 
-  /** Takes all messages out. Each has to say how many were before it. @throws BrokenPromise */
+  /** Drains the queue, and checks that each message's body equals its position. @throws InvariantViolation */
   async checkQueue(client: Cluster, timeout_ms: number): Promise<void> {
     for (let position = 0; ; position++) {
       const { value } = await client.command('queue.dequeue', [0], { timeout_ms });

@@ -1,4 +1,7 @@
-/** Puts and gets files message by message, for tests of nodes: a test can choose the node, and stop in between. */
+/**
+ * A low-level file client for node tests. It sends each protocol message separately, so a test can choose the node and
+ * stop between steps.
+ */
 import { createHash } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/index.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -13,7 +16,7 @@ const DEADLINE_MS = 10_000;
 
 export const sha256 = (data: Buffer): Buffer => createHash('sha256').update(data).digest();
 
-/** Bytes that differ between places and between seeds. */
+/** Returns pseudo-random bytes that are determined by `seed`. */
 export function pseudoRandomBytes(size: number, seed = 1): Buffer {
   const data = Buffer.alloc(size);
   let state = seed;
@@ -24,7 +27,7 @@ export function pseudoRandomBytes(size: number, seed = 1): Buffer {
   return data;
 }
 
-/** The chunks of a file, its index last, and its root. */
+/** Splits a file into chunks, followed by an index chunk if there are several. Also returns the root hash. */
 export function splitIntoChunks(data: Buffer): { chunks: Buffer[]; root: Buffer } {
   const chunks: Buffer[] = [];
   for (let at = 0; at < data.length; at += CHUNK_BYTES) chunks.push(data.subarray(at, at + CHUNK_BYTES));
@@ -32,7 +35,7 @@ export function splitIntoChunks(data: Buffer): { chunks: Buffer[]; root: Buffer 
   return { chunks, root: sha256(chunks.at(-1) ?? data) };
 }
 
-/** What `file.find` tells. */
+/** The decoded response of `file.find`. */
 export interface FoundFile {
   readonly version: number;
   readonly size: number;
@@ -56,12 +59,15 @@ export class FileClient {
     return new FileClient(cluster, await cluster.result(cluster.client(name)));
   }
 
-  /** Puts a file through `node`, and returns its version. */
+  /** Uploads a file through `node`, and returns its version. */
   async put(path: string, data: Buffer, node: string, wanted: 'quorum' | 'all' = 'quorum'): Promise<number> {
     return this.commit(path, data, await this.stage(data, node, wanted));
   }
 
-  /** All steps of a put except the last one. Returns the nodes that have the bytes, and the time since which they do. */
+  /**
+   * Uploads and replicates a file's chunks without committing it. Returns the nodes that have them, and the staging
+   * time.
+   */
   async stage(data: Buffer, node: string, wanted: 'quorum' | 'all' = 'quorum'): Promise<[string[], number]> {
     const { chunks, root } = splitIntoChunks(data);
     for (const chunk of chunks)
@@ -93,7 +99,7 @@ export class FileClient {
     return (await this.#cluster.result(this.#client.command(name, argument))).value;
   }
 
-  /** What `node` knows of a file; null when there is none. */
+  /** Returns the metadata that `node` has for a file, or null if the file does not exist. */
   async find(path: string, node: string, version = 0): Promise<FoundFile | null> {
     const { number } = OPERATIONS['file.find'];
     const read = {
@@ -112,7 +118,7 @@ export class FileClient {
     return { version: newest, root, size, on, missing };
   }
 
-  /** Reads a file from `node`, and checks its bytes; null when there is no such file. */
+  /** Reads a file from `node` and verifies its hashes. Returns null if the file does not exist. */
   async get(path: string, node: string, version = 0): Promise<Buffer | null> {
     const found = await this.find(path, node, version);
     if (found === null) return null;
@@ -126,7 +132,7 @@ export class FileClient {
     return Buffer.concat(chunks);
   }
 
-  /** Reads a chunk from `node`, and checks its bytes. With `fetch` false, only if that node has the chunk itself. */
+  /** Reads a chunk from `node` and verifies its hash. If `fetch` is false, the node must have a local copy. */
   async readChunk(hash: Buffer, node: string, fetch = true): Promise<Buffer> {
     const data = await this.requestValue(node, { kind: 'chunk_read', deadline_ms: DEADLINE_MS, hash, fetch });
     if (!Buffer.isBuffer(data) || !sha256(data).equals(hash))
@@ -142,7 +148,7 @@ export class FileClient {
     return this.requestValue(node, { kind: 'admin', deadline_ms: DEADLINE_MS, word: command, argument });
   }
 
-  /** The value in the answer to a question. @throws Error with the code of a failure */
+  /** Sends a request to `node`, and returns the value in the response. @throws Error with the code of a failure */
   async requestValue(node: string, message: FileRequest): Promise<unknown> {
     const response = await this.request(node, message);
     if (response.kind === 'answer') return response.value;

@@ -1,4 +1,4 @@
-/** The leader checks that the chunks of a new file version exist before it proposes the command. */
+/** Tests that the leader verifies that a new file version's chunks exist before it proposes the command. */
 import { expect } from 'chai';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { FileClient, pseudoRandomBytes, sha256 } from './file-client.js';

@@ -1,6 +1,6 @@
 /**
- * Clients that put, get and remove a few files through any node: each path has to behave like one register, and its bytes have to be those that were put. To
- * one more file, clients only append.
+ * Workload that puts, gets and removes a few files through any node, and appends to one more file. Each path must
+ * behave as a linearizable register, and must return exactly the bytes that were put.
  */
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -16,20 +16,25 @@ import type { ClientWorkload } from './workload.js';
 
 const PATHS = ['a', 'docs/b', 'docs/c d'] as const;
 const APPEND_PATH = 'log';
-/** The time-out of a question is between these two, ms. What transfers bytes takes longer, and is tried again. */
+/**
+ * Range of the random timeout of one request, in ms. A whole transfer retries, and can take up to `TRANSFER_MS_MAX`.
+ */
 const TIMEOUT_MS_MIN = 300;
 const TIMEOUT_MS_MAX = 6000;
 const TRANSFER_MS_MAX = 300_000;
 const POLL_INTERVAL_MS = 200;
-/** The share of files with several chunks. */
+/** Share of writes that span several chunks. */
 const MULTI_CHUNK_SHARE = 0.01;
 const MULTI_CHUNK_BYTES = 600_000;
-/** The share of actions on the file that only grows, and the share of large appends to it. */
+/** Share of actions that use the append-only file. */
 const APPEND_FILE_SHARE = 0.2;
 const LARGE_APPEND_SHARE = 0.1;
 const LARGE_APPEND_BYTES = 200_000;
 
-/** Errors that a client may get although it did nothing wrong: too few nodes had room or could be reached, or the leader has not met all members yet. */
+/**
+ * Additional error codes that file calls can return, for example because too few nodes had free space or were
+ * reachable, or because a new leader has not contacted all members yet.
+ */
 const ALLOWED_FILE_ERRORS: ReadonlySet<string> = new Set([
   'NO_SUCH_FILE',
   'TOO_FEW_COPIES',
@@ -40,10 +45,10 @@ const ALLOWED_FILE_ERRORS: ReadonlySet<string> = new Set([
   'CLOSED',
 ]);
 
-/** A client that appends more than one chunk may lose the race against others again and again. */
+/** An append of more than one chunk can repeatedly lose the race against other appends, and fail with CONFLICT. */
 const ALLOWED_MULTI_CHUNK_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_FILE_ERRORS, 'CONFLICT']);
 
-/** A file as a client has put it. */
+/** The value and version of a file that a client has written. */
 interface WrittenFile {
   readonly value: RegisterValue;
   readonly version: number;
@@ -58,12 +63,12 @@ export class FileWorkload implements ClientWorkload {
   readonly #dice: Dice;
   readonly #corruptibleNode: string;
   readonly #recorder = new HistoryRecorder<RegisterInput, RegisterOutput>();
-  /** Path -> a version that it once had. */
+  /** A version that each path has had, used as the condition of later writes. */
   readonly #knownVersions = new Map<string, WrittenFile>();
-  /** The length of each value that was put. */
+  /** The file size of each value that was put, in bytes. */
   readonly #lengths = new Map<string, number>();
   readonly #appendChecker = new AppendChecker();
-  /** The greatest version that a client was told. */
+  /** The highest file version that any client has received. */
   #highestVersion = 0;
   #writeCount = 0;
 
@@ -92,7 +97,8 @@ export class FileWorkload implements ClientWorkload {
     return this.#put(client, PATHS[0], '', TIMEOUT_MS_MAX);
   }
 
-  // Bytes have to be on a majority of all members. If the remaining members are no such majority, but still enough for the log, everything else works.
+  // A put needs its chunks on a majority of all members. If the remaining members are too few for that but still form a
+  // Raft quorum, all other operations work, so try a remove instead.
   async probe(client: Cluster, timeout_ms: number): Promise<string> {
     const code = await this.#put(client, PATHS[0], '', timeout_ms);
     if (code !== 'TOO_FEW_COPIES') return code;
@@ -100,14 +106,14 @@ export class FileWorkload implements ClientWorkload {
     return removed === 'NO_SUCH_FILE' ? 'ok' : removed;
   }
 
-  /** Waits until every member has all bytes, and repairs what has rotted. */
+  /** Waits until every member has all chunks, repairs corrupt chunks, and reads every file from every member. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const cluster = this.#cluster;
     const members = () => cluster.ids.filter((id) => cluster.isUp(id) && cluster.map?.member(id)?.state === 'member');
     const end = cluster.time.now() + timeout_ms;
     const put = await this.#put(client, PATHS[0], '', timeout_ms);
     if (put !== 'ok') throw new InvariantViolation(`a put to the healed cluster failed with ${put}`);
-    // A node may get the newest version before older ones, and `verify` reads them all.
+    // A node can receive the newest version before older ones, and `verify` reads all versions.
     for (const path of [...PATHS, APPEND_PATH])
       for (const { version } of await client.files.versions(path, { timeout_ms }))
         for (;;) {
@@ -120,7 +126,7 @@ export class FileWorkload implements ClientWorkload {
           await new Promise<void>((resolve) => cluster.time.schedule(POLL_INTERVAL_MS, resolve, cluster.testProcess));
         }
     for (const node of members()) {
-      // Only the disk of the frail node loses anything by itself.
+      // Only the corruptible node's disk can lose chunks.
       const lost = node === this.#corruptibleNode ? 0 : await this.#runMaintenance(client, 'verify', node, timeout_ms);
       if (lost > 0) throw new InvariantViolation(`${node} reports that it has all files, but lacks ${lost} chunks`);
       await this.#runMaintenance(client, 'repair', node, timeout_ms);
@@ -169,7 +175,6 @@ export class FileWorkload implements ClientWorkload {
     });
   }
 
-  /** Reads the file that only grows. */
   #readAppendFile(client: Cluster, node: string, timeout_ms: number): Promise<string> {
     const { time } = this.#cluster;
     const calledAt = time.now();
@@ -240,7 +245,7 @@ export class FileWorkload implements ClientWorkload {
     });
   }
 
-  /** Checks that the numbers of changes rise, over all files together. */
+  /** Records a write's version, and checks that versions increase across all files. @throws InvariantViolation */
   #recordVersion(path: string, { value, version }: WrittenFile, before: number): void {
     if (version <= before)
       throw new InvariantViolation(`${path} got version ${version} after version ${before} had been returned`);

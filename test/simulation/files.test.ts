@@ -1,4 +1,4 @@
-/** Files on simulated nodes: every node returns the newest version, byte for byte. */
+/** Tests file storage on simulated nodes: every node returns the newest version of a file, byte for byte. */
 import { expect } from 'chai';
 import { hashToString } from '../../node/services/files/rows.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -19,7 +19,7 @@ describe('file storage', () => {
     client = await FileClient.connect(cluster);
   });
 
-  /** Asks again and again while the cluster runs, until `holds` returns true. */
+  /** Runs the cluster and polls `condition` until it returns true. */
   const pollUntil = async (condition: () => Promise<boolean>) => {
     for (let i = 0; !(await condition()); i++) {
       expect(i, 'polls').to.be.below(100);
@@ -64,7 +64,7 @@ describe('file storage', () => {
     await pollUntil(async () => (await client.find('after', 'n1'))?.missing.length === 0);
     for (const chunk of [...splitIntoChunks(after).chunks, Buffer.from('small')])
       await client.readChunk(sha256(chunk), 'n3', false);
-    // The last chunk is longer than before, and so the index is a new one too.
+    // n3 fetches the grown last chunk, the new chunk index and the small file.
     expect([version, cluster.node('n3').files.counts.fetched]).to.deep.equal([2, 3]);
   });
 
@@ -116,7 +116,7 @@ describe('file storage', () => {
     const at = cluster.node('n1').groups.coordination.machine.time;
     for (const data of [pseudoRandomBytes(100), pseudoRandomBytes(MULTI_CHUNK_BYTES)])
       expect(await client.commit('x', data, [['n1', 'n2', 'n3'], at]).catch(({ code }) => code)).to.equal('RESTAGE');
-    // The leader itself need not have the bytes.
+    // The leader itself need not have the chunks.
     const leader = leaderOf(cluster, 'c');
     cluster.disk(leader).faults.setFreeSpace(100_000_000);
     const staged = await client.stage(pseudoRandomBytes(100), leader === 'n1' ? 'n2' : 'n1');
@@ -145,7 +145,7 @@ describe('file storage', () => {
   it('serves correct data despite corrupt chunks, which verify reports and a read or repair fixes', async () => {
     const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
-    // After this time, n2 has seen that it has all chunks.
+    // Give n2 time to confirm that it has all chunks.
     await cluster.advance(1000);
     const [first = data, second = data] = splitIntoChunks(data).chunks;
     const corrupt = (chunk: Buffer) => {
@@ -185,7 +185,7 @@ describe('file storage', () => {
     client = await FileClient.connect(cluster);
     const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
-    // The others are told only once a minute what they know already.
+    // A node reports its progress only once a minute if its peers already know it.
     await cluster.until(() => cluster.node('n2').groups.files.reportOf('n2')?.upTo === 1, 70_000);
     const load = new EnqueueLoad(cluster, await cluster.result(cluster.client('a')), { pause_ms: 2 });
     const written = cluster.replica('n2', 'c')?.applied ?? 0;
@@ -205,7 +205,7 @@ describe('file storage', () => {
     await client.put('x', data, 'n1', 'all');
     cluster.kill('n2');
     cluster.disk('n2').erase('/n2/files');
-    // n2 fetches them again by itself, but not at once.
+    // n2 refetches the chunks automatically, but slow syncs delay that.
     cluster.disk('n2').faults.slow({ operation: 'sync', path: '/n2/files', ms: 3000 });
     cluster.start('n2');
     cluster.kill('n3');
@@ -234,7 +234,7 @@ describe('file storage', () => {
 
   describe('garbage collection with a 3 s grace period', () => {
     const GRACE_PERIOD_MS = 3000;
-    /** The longest time until an unneeded chunk is gone. */
+    /** Maximum time until an unreferenced chunk is deleted. */
     const COLLECTED_MS = 2 * GRACE_PERIOD_MS;
 
     const countStoredFiles = () =>
@@ -250,7 +250,7 @@ describe('file storage', () => {
 
     it('keeps referenced chunks and deletes unreferenced ones after the grace period', async () => {
       const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
-      // Chunks are removed only from this time on.
+      // A node deletes no chunk until it has been running for one grace period.
       await cluster.advance(GRACE_PERIOD_MS);
       await client.put('x', data, 'n1', 'all');
       await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all');
@@ -275,7 +275,7 @@ describe('file storage', () => {
       const chunks = () => cluster.node('n2').files.store.chunkCount;
       const staged = await client.stage(pseudoRandomBytes(10), 'n1', 'all');
       await restart((id) => cluster.stop(id));
-      // Chunks that were sent before are still there.
+      // Chunks that were staged before the restart still exist.
       await cluster.advance(GRACE_PERIOD_MS / 4);
       expect([chunks(), await client.commit('y', pseudoRandomBytes(10), staged)]).to.deep.equal([9, 2]);
       for (let i = 0; i < 4; i++) {
@@ -284,7 +284,7 @@ describe('file storage', () => {
       }
       expect(chunks()).to.equal(5);
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
-      // After a crash nobody knows which chunks the node was asked about.
+      // After a crash, a node does not know which chunks were used recently.
       await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 3), 'n1', 'all');
       for (let i = 0; i < 4; i++) {
         await restart((id) => cluster.kill(id));
@@ -307,7 +307,7 @@ describe('file storage', () => {
       await makeLeader(cluster, 'n2', 'c');
       await client.put('x', Buffer.from('x'), 'n1');
       await cluster.advance(2 * GRACE_PERIOD_MS);
-      // n1 still believes the time that it was told last.
+      // n1 keeps the stale cluster time that it last received.
       cluster.network.block('n2', 'n1');
       expect(await client.put('x', Buffer.from('y'), 'n1')).to.equal(2);
     });
@@ -321,7 +321,7 @@ describe('file storage', () => {
         const { version, on } = await cluster.result(app.files.put('x', Buffer.from(node), { node }));
         expect([version, on]).to.deep.equal([i + 1, ['n2', 'n3']]);
       }
-      // n1 is the first to say that it has the bytes, but that does not count.
+      // n1 is the first to confirm the chunks, but its stale confirmation does not count.
       cluster.disk('n2').faults.slow({ operation: 'sync', ms: 50 });
       expect(await client.put('y', Buffer.from('y'), 'n3')).to.equal(3);
     });
@@ -348,7 +348,7 @@ describe('file storage', () => {
       let data = pseudoRandomBytes(FILE_SERVICE.limits.chunk_bytes_max.value - 700);
       await cluster.result(files.put('log', data, { copies: 'all' }));
       const before = cluster.ids.map(bytesOn);
-      // The last lines go beyond the first chunk.
+      // The last lines extend past the first chunk.
       for (let i = 0; i < 50; i++) {
         const line = Buffer.from(`${i} ${LOG_LINE}`);
         const stored = await cluster.result(files.append('log', line, { copies: 'all' }));
@@ -384,7 +384,7 @@ describe('file storage', () => {
     it('applies concurrent appends from several clients without a conflict error', async () => {
       const apps = await Promise.all(['a', 'b', 'c', 'd'].map(app));
       const lines = Array.from({ length: 100 }, (_, i) => `${i} ${LOG_LINE}`);
-      // One of them goes through another node than the others.
+      // One client appends through a different node than the others.
       const appended = lines.map((line, i) =>
         (apps[i % apps.length] as Cluster).files.append(
           'log',
@@ -419,7 +419,7 @@ describe('file storage', () => {
     await cluster.result(app.files.put('a', Buffer.from('a')));
     await cluster.result(app.nearCache().get('k'));
     const { value } = await cluster.result(app.admin('status', {}, { node: 'n1' }));
-    // The other one is the client of these tests.
+    // The second client is this suite's `FileClient`.
     expect((value as { clients: number }).clients).to.equal(2);
   });
 });

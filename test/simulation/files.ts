@@ -1,6 +1,7 @@
 /**
- * A simulated disk: a file system with a page cache, names that are durable only once their folder is synced, power cuts, and faults that tests can order.
- * Deterministic: the same calls and the same random numbers give the same contents. Callbacks come through the scheduler.
+ * A simulated disk: a file system with a page cache, power failures and injectable faults. A file name is durable only
+ * once its directory is synced. The same calls and random numbers always produce the same contents, and all callbacks
+ * run through the scheduler.
  */
 
 import type { Callback, File, FileSystem, OpenOptions } from '../../node/world/world.js';
@@ -9,10 +10,10 @@ import { type DiskCall, DiskFaults, type DiskOperation, SimulatedFileError } fro
 import { type DirectoryEntry, SimulatedDirectory } from './folder.js';
 import { type CrashOutcome, Inode } from './inode.js';
 
-/** Passes the result of a call to its process: now, later, or not at all. */
+/** Runs a completion callback in the calling process: immediately, later if it is paused, or never if it has died. */
 type DeliverCallback = (task: () => void) => void;
 
-/** A process that uses the disk. */
+/** A process that has mounted the simulated disk. */
 interface DiskUser {
   readonly generation: number;
   readonly deliver: DeliverCallback;
@@ -22,7 +23,7 @@ export class SimulatedDisk {
   readonly faults = new DiskFaults();
   readonly #scheduler: Scheduler;
   readonly #root = new SimulatedDirectory();
-  /** Counts processes: handles of an earlier one are dead. */
+  /** Incremented whenever the process dies, which invalidates all its file handles. */
   #generation = 0;
   #openHandles = 0;
 
@@ -30,7 +31,7 @@ export class SimulatedDisk {
     this.#scheduler = scheduler;
   }
 
-  /** The file system for a new process, until `crash` or `kill`. `deliver` passes the results of its calls on. */
+  /** Returns the file system for a new process, valid until `crash` or `kill`. `deliver` runs its callbacks. */
   mount(deliver: DeliverCallback = (task) => task()): FileSystem {
     return new MountedFiles(this, { generation: this.#generation, deliver });
   }
@@ -40,14 +41,19 @@ export class SimulatedDisk {
     return this.#openHandles;
   }
 
-  /** The process is killed: its calls have no more effect and are not answered. The page cache stays. */
+  /**
+   * Simulates a process kill: the process's calls have no further effect and never complete. The page cache survives.
+   */
   kill(): void {
     this.#generation++;
     this.#openHandles = 0;
     for (const inode of walkInodes(this.#root)) inode.onProcessExit();
   }
 
-  /** The power fails. Each write that was not synced is lost, kept or torn, as drawn from `random`; or all have the given `fate`. */
+  /**
+   * Simulates a power failure. Each unsynced write is randomly lost, kept or torn, unless `fate` sets the outcome for
+   * all.
+   */
   crash(options: { random: Random; fate?: CrashOutcome }): void {
     this.kill();
     const { random, fate } = options;
@@ -70,7 +76,7 @@ export class SimulatedDisk {
     visit(this.#root);
   }
 
-  /** Paths of all files, sorted. */
+  /** Returns the paths of all files, sorted. */
   paths(): string[] {
     const paths: string[] = [];
     const visit = (directory: SimulatedDirectory, path: string): void => {
@@ -82,19 +88,21 @@ export class SimulatedDisk {
     return paths.sort();
   }
 
-  /** Flips one bit of a file. `bit` counts from its start. */
+  /** Flips one bit of a file. `bit` is the bit offset from the start of the file. */
   flip(path: string, bit: number): void {
     this.getInode(path).flip(bit);
   }
 
-  /** Removes a file, or a folder with everything in it, at once and for good. Has no effect when there is none. */
+  /** Deletes a file or a directory tree, immediately and durably. Does nothing if the path does not exist. */
   erase(path: string): void {
     const { directory, name, found } = this.lookup(path);
     for (const inode of found instanceof SimulatedDirectory ? walkInodes(found) : [found]) this.freeSpaceOf(inode);
     directory.erase(name);
   }
 
-  /** Copies everything that a reader sees. The returned function restores it, and may be called only while no process uses the disk. */
+  /**
+   * Copies all files. The returned function restores the copy, and must be called only while no process uses the disk.
+   */
   snapshot(): () => void {
     const files = this.paths().map((path) => [path, this.contents(path)] as const);
     return () => {
@@ -103,13 +111,13 @@ export class SimulatedDisk {
     };
   }
 
-  /** The bytes of a file as a reader sees them. */
+  /** Returns a file's contents, including unsynced writes. */
   contents(path: string): Buffer {
     const inode = this.getInode(path);
     return inode.read(0, inode.length);
   }
 
-  /** Makes a file that is completely durable. */
+  /** Creates a file whose name and contents are already durable. */
   #createDurableFile(path: string, bytes: Buffer): void {
     const inode = new Inode();
     const write = inode.write(0, bytes);
@@ -129,9 +137,11 @@ export class SimulatedDisk {
     }
   }
 
-  // The following methods are for the files that were handed out.
+  // The following methods are only for `MountedFiles` and `OpenFile`.
 
-  /** Makes a call for a process: runs `work` now, and returns its result later, when the call is over. */
+  /**
+   * Performs a file system call for a process: runs `work` now, and delivers the result after the simulated latency.
+   */
   perform<T>(
     owner: DiskUser,
     call: DiskCall,
@@ -168,7 +178,7 @@ export class SimulatedDisk {
     this.#openHandles += delta;
   }
 
-  /** @throws Failed ENOENT, ENOTDIR */
+  /** Returns the directory at `path`. @throws SimulatedFileError ENOENT, ENOTDIR */
   getDirectory(path: string): SimulatedDirectory {
     let directory = this.#root;
     for (const name of splitPath(path)) {
@@ -180,7 +190,10 @@ export class SimulatedDisk {
     return directory;
   }
 
-  /** The file or folder at `path`, and the folder that has it. @throws Failed ENOENT, ENOTDIR when that is no folder */
+  /**
+   * Returns the entry at `path` and its parent directory.
+   * @throws SimulatedFileError ENOENT, ENOTDIR for a bad parent
+   */
   lookup(path: string): { directory: SimulatedDirectory; name: string; found: DirectoryEntry | undefined } {
     const slash = path.lastIndexOf('/');
     const directory = this.getDirectory(path.slice(0, slash));
@@ -188,7 +201,7 @@ export class SimulatedDisk {
     return { directory, name, found: directory.names.get(name) };
   }
 
-  /** @throws Failed ENOENT, EISDIR */
+  /** Returns the inode of the file at `path`. @throws SimulatedFileError ENOENT, EISDIR */
   getInode(path: string): Inode {
     const { found } = this.lookup(path);
     if (found === undefined) throw new SimulatedFileError('ENOENT', path);
@@ -196,7 +209,7 @@ export class SimulatedDisk {
     return found;
   }
 
-  /** The bytes of a file are free again when it loses its last name. */
+  /** Returns the bytes of a deleted file to the disk's free space. */
   freeSpaceOf(removed: DirectoryEntry | undefined): void {
     if (removed instanceof Inode) this.faults.free_bytes += removed.length;
   }
@@ -319,7 +332,10 @@ class OpenFile implements File {
     });
   }
 
-  /** A durable write is a write followed by a sync. Either can fail, be slow or be cut off, as on every real system. */
+  /**
+   * A durable write is a write followed by a sync. As on a real system, either step can fail, be slow or be
+   * interrupted.
+   */
   write(offset: number, data: Buffer, done: Callback): void {
     const written: Callback = (error) => (error ? done(error) : this.sync(done));
     this.#perform('write', this.#durable ? written : done, () => {
@@ -354,7 +370,7 @@ class OpenFile implements File {
   }
 
   close(done: Callback): void {
-    // By the time the other call runs, the system may have given the descriptor to another file.
+    // By the time the pending call runs, a real system may have reused the descriptor for another file.
     if (this.#callsInFlight > 0) throw new Error(`${this.#inode.path} was closed while another call was in flight`);
     this.#perform('close', done, () => {
       this.#isOpen = false;

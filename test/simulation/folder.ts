@@ -1,15 +1,18 @@
-/** Names in a simulated folder. They are durable only once the folder is synced, and become durable in the order of their changes. */
+/**
+ * A directory on a simulated disk. Changes to its entries become durable in order, and only when the directory is
+ * synced.
+ */
 import type { Random } from '../../protocol/env.js';
 import type { CrashOutcome, Inode } from './inode.js';
 
-/** What a name stands for. */
+/** A file or a subdirectory. */
 export type DirectoryEntry = Inode | SimulatedDirectory;
 
-/** Names that change together: a rename changes two. null removes a name. */
+/** An atomic change to a directory's entries. A rename changes two names, and null removes a name. */
 export type DirectoryChange = readonly (readonly [name: string, entry: DirectoryEntry | null])[];
 
 export class SimulatedDirectory {
-  /** The names as a process sees them. */
+  /** The directory's current entries, including unsynced changes. */
   readonly names = new Map<string, DirectoryEntry>();
   readonly #durable = new Map<string, DirectoryEntry>();
   #pending: DirectoryChange[] = [];
@@ -19,25 +22,25 @@ export class SimulatedDirectory {
     applyChange(this.names, names);
   }
 
-  /** The changes that a sync which starts now has to make durable. */
+  /** Returns the changes that a sync must make durable if it starts now. */
   unsyncedChanges(): readonly DirectoryChange[] {
     return [...this.#pending];
   }
 
-  /** A sync has succeeded. Changes that another sync has made durable meanwhile are not applied again. */
+  /** Makes the changes of a successful sync durable. Skips those that a concurrent sync has already made durable. */
   markSynced(covered: readonly DirectoryChange[]): void {
     for (const names of covered) if (this.#pending.includes(names)) applyChange(this.#durable, names);
     this.#pending = this.#pending.filter((names) => !covered.includes(names));
   }
 
-  /** Removes the name, on the medium as well. */
+  /** Removes an entry immediately and durably. */
   erase(name: string): void {
     this.names.delete(name);
     this.#durable.delete(name);
     this.#pending = this.#pending.map((change) => change.filter(([other]) => other !== name));
   }
 
-  /** The power fails: afterwards the first few of the pending changes are there, as in the journal of a file system. */
+  /** Simulates a power failure: only a prefix of the unsynced changes survives, as in a journaling file system. */
   crash(random: Random, fate: CrashOutcome | undefined): void {
     const pendingCount = this.#pending.length;
     const keptCount = fate === 'lost' ? 0 : fate === 'kept' ? pendingCount : random.uint32() % (pendingCount + 1);

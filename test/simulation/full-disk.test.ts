@@ -1,4 +1,7 @@
-/** A disk that fills up: commands that take space are refused in time, commands that free space go on, and everything works again when there is room. */
+/**
+ * Tests a disk that fills up: commands that need space are rejected early, commands that free space still run, and the
+ * node recovers once there is free space.
+ */
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -14,7 +17,7 @@ import {
   waitForLeader,
 } from './words.js';
 
-/** The smallest segment: a quarter of it is the second reserve. */
+/** The minimum segment size. A quarter of a segment is the second disk space reserve. */
 const SEGMENT_BYTES = 64 << 10;
 const BODY = 'x'.repeat(1000);
 
@@ -41,7 +44,7 @@ describe('a full disk', () => {
     return (value as { space: string }).space;
   };
 
-  /** Enqueues until a command is refused, and returns the error. `pause_ms`: before each one. */
+  /** Enqueues until a command is rejected, and returns the error. Waits `pause_ms` before each enqueue. */
   async function enqueueUntilRejected(pause_ms = 0): Promise<ConcordError> {
     for (;;) {
       if (pause_ms > 0) await cluster.advance(pause_ms);
@@ -84,7 +87,8 @@ describe('a full disk', () => {
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     for (const key of ['a', 'b', 'c']) await cluster.result(cache.set(key, 'value', { node: 'n1' }));
     fillDisks(...cluster.ids);
-    // So that all logs fill alike: a follower that is spared writes fewer batches, and still has room.
+    // Pause so that all logs fill equally. A follower with deferred replication writes fewer batches and would keep
+    // free space.
     await enqueueUntilRejected(DEFAULT_RAFT_SETTINGS.thrift_ms);
     for (const node of cluster.ids) expect(await cluster.result(cache.get('a', { node })), node).to.equal('value');
     expect(await cluster.result(client.nearCache().get('a'))).to.equal('value');
@@ -112,7 +116,7 @@ describe('a full disk', () => {
     await cluster.result(enqueue());
   });
 
-  /** Enqueues until `holds` returns true. Returns the longest duration of one of these commands, ms. */
+  /** Enqueues until `condition` returns true. Returns the duration of the slowest enqueue, in ms. */
   async function enqueueUntil(condition: () => boolean | Promise<boolean>): Promise<number> {
     let longest = 0;
     for (let n = 0; !(await condition()); n++) {
@@ -124,7 +128,7 @@ describe('a full disk', () => {
     return longest;
   }
 
-  /** Enqueues until there is no room for another entry on n1. */
+  /** Enqueues until n1 has no space for another log entry. */
   const exhaustSpace = () => enqueueUntil(async () => (await spaceStatus('n1')) === 'full');
 
   it('transfers leadership to a node with free space, without a failed command or an election timeout', async () => {
@@ -160,7 +164,7 @@ describe('a full disk', () => {
   it('holds no elections while two of three nodes are full, and resumes once there is free space', async () => {
     fillDisks('n1', 'n2');
     await enqueueUntilRejected();
-    // Messages can be taken out until there is no room even for that.
+    // Dequeue until there is no space even for dequeue commands.
     while (
       await cluster.result(
         client
@@ -217,7 +221,7 @@ describe('a full disk', () => {
     fillDisks(...cluster.ids);
     await enqueueUntilRejected();
     const bodies: unknown[] = [];
-    // Messages can be taken out until there is no room even for that.
+    // Dequeue until there is no space even for dequeue commands.
     for (let isDone = false; !isDone; ) {
       const call = client.queue().dequeue({ timeout_ms: 3000 });
       await cluster.result(
@@ -238,7 +242,7 @@ describe('a full disk', () => {
     await cluster.until(() => cluster.leaders('s0').length === 1, STEP_TIMEOUT_MS);
     const rest = await drainQueue(cluster, client.queue());
     const numbers = [...bodies, ...rest].map((body) => Number(String(body).split(' ')[0]));
-    // A message may be lost with its answer, if it was taken out just when the time-out of the call ended.
+    // One message can be lost with its response, if it was dequeued just as the call timed out.
     expect(acknowledged - numbers.length).to.be.within(0, 1);
     expect([...numbers].sort((a, b) => a - b)).to.deep.equal(numbers);
     for (const group of ['c', 's0']) expect(await waitForConvergence(cluster, group), group).to.equal(true);

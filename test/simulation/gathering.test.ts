@@ -1,4 +1,7 @@
-/** What gathering commands does for clients where a sync takes long. Time is simulated, so it can be counted in syncs. */
+/**
+ * Tests how batching of proposals affects latency on slow disks. Time is simulated, so latency can be measured in
+ * syncs.
+ */
 import { expect } from 'chai';
 import { startCluster } from './words.js';
 
@@ -6,7 +9,10 @@ const SYNC_MS = 10;
 const CLIENT_COUNT = 8;
 const ROUNDS = 150;
 
-/** The median time of an enqueue, in syncs. `pause`: how long a client does something else before each, ms. */
+/**
+ * Returns the median enqueue latency, in syncs. `thinkTime` maps a random fraction to a client's delay between
+ * enqueues, in ms.
+ */
 async function measureSyncsPerCommand(thinkTime: (fraction: number) => number): Promise<number> {
   const cluster = await startCluster();
   const clients = [];

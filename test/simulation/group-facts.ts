@@ -1,4 +1,7 @@
-/** Everything that is known of a simulated group, from any node, and the promises of Raft that all its nodes have to keep: one leader, one log, one history. */
+/**
+ * Records what all nodes have done in one Raft group, and checks the Raft invariants that span nodes: one leader per
+ * term, matching logs and one committed history.
+ */
 import { crc32 } from 'node:zlib';
 import type { RaftGroup } from '../../node/raft/group.js';
 import { allMembers, isQuorum } from '../../node/raft/quorum.js';
@@ -8,69 +11,74 @@ import { InvariantViolation } from './promise.js';
 import type { CommittedEntry } from './shadow.js';
 import { FASTEST_CLOCK_RATE } from './time.js';
 
-/** Terms that fit into one number beside an index. */
+/** Upper bound on terms, so that an index and a term can be packed into one number. */
 const TERMS_MAX = 2 ** 20;
-/** Cluster time is cut to whole ms. */
+/** Rounding error of cluster time, which is truncated to milliseconds. */
 const TRUNCATION_MS = 1;
 
 interface ObservedEntry {
   readonly digest: number;
   readonly entry: Buffer;
-  /** Cluster time, ms. */
+  /** Cluster time of the entry, in ms. */
   readonly time: number;
-  /** The version of all entries in its run. */
+  /** Format version of the entry batch that contains the entry. */
   readonly version: number;
-  /** True time at which its leader made the entry, ms; or at which it was first read, if `readBack`. */
+  /**
+   * True simulated time at which the leader created the entry, in ms. If `readBack` is set, the time at which it was
+   * first seen.
+   */
   readonly createdAt: number;
-  /** The true date at that time, ms since 1970. */
+  /** True wall-clock time at `createdAt`, in ms since 1970. */
   readonly wallTime: number;
-  /** True when the entry was first seen on a disk, or on a node in a later term: then it may have been made long before. */
+  /** True if the entry was first seen on a disk or in a later term, and so may have been created much earlier. */
   readonly readBack: boolean;
 }
 
 interface CommitRecord {
-  /** Term of the entry. */
+  /** Term in which the entry was created. */
   readonly term: number;
-  /** The term in which the entry was first seen committed; or an earlier one, if a replaced leader learned that late. */
+  /**
+   * Term in which the entry was first seen committed. Lowered if a deposed leader commits it later in an earlier term.
+   */
   commitTerm: number;
 }
 
 const EMPTY_CONFIGURATION: Configuration = { voters: [], outgoing: [], learners: [] };
 const UNKNOWN_ENTRY = { entry: Buffer.alloc(0), time: 0, version: 1, wallTime: 0, readBack: true };
 
-/** What the facts need from the simulation. */
+/** The clock, trace and counters that `GroupHistory` needs from the simulation. */
 export interface GroupHistoryContext {
-  /** True time, ms. */
+  /** Returns the true simulated time, in ms. */
   now(): number;
-  /** The true date, ms since 1970. */
+  /** Returns the true wall-clock time, in ms since 1970. */
   wallTime(): number;
-  /** Notes a change for people, in one line. */
+  /** Adds a line to the trace. */
   note(line: string): void;
-  /** Counts an event that seeds should meet. */
+  /** Counts an event for the run's coverage statistics. */
   count(event: string): void;
 }
 
 export class GroupHistory {
   readonly #id: string;
   readonly #context: GroupHistoryContext;
-  /** Election Safety: the leader of each term. */
+  /** The leader of each term, for the Election Safety check. */
   readonly #leaders = new Map<number, string>();
-  /** The latest term in which a node has stood for election. */
+  /** The highest term in which any node has started an election. */
   #highestElectionTerm = 0;
-  /** Votes, by term and voter. */
+  /** The candidate that each voter chose, keyed by `term/voter`. */
   readonly #votes = new Map<string, string>();
   /**
-   * Log Matching: for each index and term, the entry, and a digest of it and of the term before it. If these are the same on all nodes that have an entry with
-   * that index and term, then all entries before it are the same too.
+   * For the Log Matching check: each entry by index and term, with a digest of the entry and the preceding term. If the
+   * digest is equal on all nodes that have the entry, then by induction all earlier entries are equal too.
    */
   readonly #entries = new Map<number, ObservedEntry>();
-  /** Runs that were compared, with the number of their entries then. */
+  /** Entry batches that were already compared, with their entry count at that time. */
   readonly #comparedBatches = new WeakMap<EntryBatch, number>();
-  /** The committed entries, from index 0 on. */
+  /** The committed entries, indexed by log index. */
   readonly #committed: CommitRecord[] = [{ term: 0, commitTerm: -1 }];
-  /** Committed configurations, oldest first, with the first committed entry at which each was in force. */
+  /** Committed configurations, oldest first, each with the first committed index at which it was active. */
   readonly #configurations: { readonly index: number; readonly configuration: Configuration }[] = [];
-  /** The most by which cluster time was behind the fastest possible clock when a committed entry was made, ms. */
+  /** Largest lag of cluster time behind the fastest possible clock, over all committed entries, in ms. */
   #lag_max = Number.NEGATIVE_INFINITY;
 
   constructor(id: string, context: GroupHistoryContext) {
@@ -83,18 +91,18 @@ export class GroupHistory {
     return this.#committed.length - 1;
   }
 
-  /** The last committed configuration, whatever single nodes believe. Without members before anything is committed. */
+  /** The last committed configuration, which individual nodes may not know yet. Empty before the first commit. */
   get configuration(): Configuration {
     return this.#configurations.at(-1)?.configuration ?? EMPTY_CONFIGURATION;
   }
 
-  /** The first committed entry at which that configuration was in force. */
+  /** Position of the first committed entry at which the current configuration was active. */
   get configuredAt(): { readonly index: number; readonly term: number } {
     const { index } = this.#configurations.at(-1) ?? { index: 0 };
     return { index, term: this.termAt(index) ?? 0 };
   }
 
-  /** Checks the configuration in a checkpoint at a committed entry. @throws BrokenPromise when it was not in force there */
+  /** Checks that a checkpoint stores the configuration that was active at its index. @throws InvariantViolation */
   checkCheckpoint(id: string, index: number, configuration: Configuration): void {
     const expected = this.#configurations.findLast((item) => item.index <= index)?.configuration ?? configuration;
     if (formatConfiguration(configuration) !== formatConfiguration(expected))
@@ -103,17 +111,17 @@ export class GroupHistory {
       );
   }
 
-  /** Term of a committed entry; undefined when it is not known. */
+  /** Returns the term of a committed entry, or undefined if the entry is not known to be committed. */
   termAt(index: number): number | undefined {
     return this.#committed[index]?.term;
   }
 
-  /** The term in which an entry was committed; 0 when it is not known. */
+  /** Returns the term in which an entry was committed, or 0 if that is unknown. */
   commitTermOf(index: number): number {
     return Math.max(0, this.#committed[index]?.commitTerm ?? 0);
   }
 
-  /** The committed entries behind `from`, up to `to`, in order. */
+  /** Returns the committed entries after `from`, up to and including `to`. */
   entriesBetween(from: number, to: number): CommittedEntry[] {
     return this.#committed.slice(from + 1, to + 1).map(({ term }, i) => {
       const index = from + 1 + i;
@@ -122,7 +130,7 @@ export class GroupHistory {
     });
   }
 
-  /** A node votes. @throws BrokenPromise when it has voted for another one in that term */
+  /** Records a vote. @throws InvariantViolation if the voter has voted for another candidate in this term */
   recordVote(voter: string, candidate: string, term: number): void {
     const known = this.#votes.get(`${term}/${voter}`) ?? candidate;
     if (known !== candidate)
@@ -130,13 +138,17 @@ export class GroupHistory {
     this.#votes.set(`${term}/${voter}`, candidate);
   }
 
-  /** Forgets votes of a node in terms later than `term`: only nodes that are gone have heard of them, if any. */
+  /** Forgets a node's votes in terms after `term`. No surviving node can have received those votes. */
   forgetVotes(voter: string, term: number): void {
     for (const key of [...this.#votes.keys()])
       if (key.endsWith(`/${voter}`) && Number(key.split('/', 1)[0]) > term) this.#votes.delete(key);
   }
 
-  /** A node enters another term. @throws BrokenPromise when nobody stood for election in it: a pre-vote must not change terms (thesis, 9.6) */
+  /**
+   * Checks that a node enters only a term in which some node started an election, because a pre-vote must not change
+   * the term (Raft thesis, 9.6).
+   * @throws InvariantViolation
+   */
   checkNewTerm(id: string, { term, vote }: RaftGroup): void {
     if (vote === id) this.#highestElectionTerm = Math.max(this.#highestElectionTerm, term);
     else if (term > this.#highestElectionTerm)
@@ -145,7 +157,10 @@ export class GroupHistory {
       );
   }
 
-  /** A node becomes leader. @throws BrokenPromise when another one leads, too few have voted for it, or it lacks an entry */
+  /**
+   * Checks that a new leader is the only one of its term, has a quorum of votes, and has all committed entries.
+   * @throws InvariantViolation
+   */
   checkNewLeader(id: string, raft: RaftGroup): void {
     const leader = this.#leaders.get(raft.term) ?? id;
     if (leader !== id)
@@ -157,7 +172,7 @@ export class GroupHistory {
       throw new InvariantViolation(
         `${id} leads ${raft.id} in term ${raft.term} with only the votes of ${allMembers(configuration).filter(hasVoted)}`,
       );
-    // A node that learns late that it has won need not have entries that were committed in later terms.
+    // A node that learns of its election win late need not have the entries that were committed in later terms.
     const index = this.#committed.findLastIndex(({ commitTerm }) => commitTerm < raft.term);
     if (index > raft.log.start.index && raft.log.termAt(index) !== this.termAt(index))
       throw new InvariantViolation(
@@ -165,7 +180,11 @@ export class GroupHistory {
       );
   }
 
-  /** Compares a run with those of other nodes; false when there was nothing to compare. @throws BrokenPromise when an entry differs */
+  /**
+   * Compares an entry batch with the entries of other nodes. Returns false if the batch is not in memory or was already
+   * compared.
+   * @throws InvariantViolation if an entry differs
+   */
   compareBatch(id: string, { log, term: currentTerm }: RaftGroup, batch: EntryBatch): boolean {
     if (batch.bytes === null || this.#comparedBatches.get(batch) === batch.count) return false;
     this.#comparedBatches.set(batch, batch.count);
@@ -196,12 +215,15 @@ export class GroupHistory {
     return true;
   }
 
-  /** A node considers an entry committed, after all entries before it. @throws BrokenPromise when others have another entry there, or none */
+  /**
+   * Records that a node has committed an entry. Must be called in index order.
+   * @throws InvariantViolation if the entry conflicts with what other nodes committed
+   */
   recordCommit(id: string, raft: RaftGroup, index: number): void {
     const term = raft.log.termAt(index);
     const known = this.termAt(index);
     if (term === undefined) {
-      // The entry came with a snapshot, or is in a checkpoint: so another node has to have committed it.
+      // The entry is covered by a snapshot or checkpoint, so some node must already have committed it.
       if (known === undefined)
         throw new InvariantViolation(
           `${id} ${raft.id}: entry ${index} is in a checkpoint, but no node has committed it`,
@@ -218,7 +240,7 @@ export class GroupHistory {
     if (committed !== undefined && raft.isLeader) committed.commitTerm = Math.min(committed.commitTerm, raft.term);
   }
 
-  // Configurations change step by step: every majority of the new one has to share a member with every majority of the old one.
+  // Every quorum of a new configuration must share a member with every quorum of the previous configuration.
   #recordConfiguration(next: Configuration, index: number): void {
     const before = this.#configurations.at(-1)?.configuration ?? null;
     if (before !== null && (next === before || formatConfiguration(next) === formatConfiguration(before))) return;
@@ -231,7 +253,8 @@ export class GroupHistory {
       );
   }
 
-  // Cluster time may be late, but never early: between two entries it must not advance by more than true time, whichever nodes made them.
+  // Cluster time may lag but must never run ahead: between two entries, it must not advance by more than true time,
+  // whichever nodes created them.
   #checkClusterTime(index: number, term: number): void {
     const known = this.#entries.get(keyOf(index, term));
     if (known === undefined) return;
@@ -241,7 +264,7 @@ export class GroupHistory {
       throw new InvariantViolation(
         `cluster time of ${this.#id} jumped ahead by ${early.toFixed(1)} ms at entry ${index}`,
       );
-    // An entry that was written just before a power cut may first be seen on a disk, long after it was made.
+    // An entry that was written just before a power failure may first be seen on disk, long after it was created.
     if (!known.readBack) this.#lag_max = Math.max(this.#lag_max, lag);
   }
 }
@@ -250,7 +273,7 @@ function keyOf(index: number, term: number): number {
   return index * TERMS_MAX + term;
 }
 
-/** True when every quorum of one configuration shares a member with every quorum of the other. */
+/** True if every quorum of configuration `a` shares a member with every quorum of configuration `b`. */
 function haveIntersectingQuorums(a: Configuration, b: Configuration): boolean {
   const ids = allMembers({ ...a, learners: allMembers(b) });
   for (let subset = 0; subset < 2 ** ids.length; subset++) {

@@ -1,18 +1,21 @@
-/** Checks a file that clients only append to: each piece is in it once and as a whole, in an order that fits what clients saw. */
+/**
+ * Checks an append-only file: it must contain each appended piece once and complete, in an order that is consistent
+ * with what clients observed.
+ */
 
 import { sha256 } from './file-client.js';
 import { InvariantViolation } from './promise.js';
 
-/** An appended piece, as its client knows it. */
+/** The data and outcome of one append call. */
 interface AppendedPiece {
   readonly text: string;
   readonly calledAt: number;
-  /** When the answer came, and the length and hash of the file then; null while there is no answer. */
+  /** Time of the append's response, with the file size and hash that it reported. Null until the response arrives. */
   response: { readonly at: number; readonly size: number; readonly sha256: string } | null;
   isRejected: boolean;
 }
 
-/** What a client read of the file. */
+/** The result and timing of one read of the whole file. */
 interface FileRead {
   readonly bytes: number;
   readonly hash: string;
@@ -26,7 +29,7 @@ export class AppendChecker {
   /** The longest content that any client has read. */
   #longestContent: Buffer = Buffer.alloc(0);
 
-  /** A client appends a piece. The returned functions take the answer, or the news that there will never be one. */
+  /** Registers a new append. Returns its data, and callbacks that record its success or its rejection. */
   append(bytes: number, calledAt: number) {
     const text = `${this.#pieces.length}`.padEnd(bytes - 1, '.');
     const piece: AppendedPiece = { text: `${text}\n`, calledAt, response: null, isRejected: false };
@@ -47,11 +50,11 @@ export class AppendChecker {
     if (data.length > this.#longestContent.length) this.#longestContent = data;
   }
 
-  /** @throws BrokenPromise */
+  /** Checks the order of the appended pieces and all recorded reads. @throws InvariantViolation */
   check(): void {
     const ends = this.#findPieceEnds(this.#longestContent);
     const inOrder = [...ends].sort(([, a], [, b]) => a - b).map(([piece]) => piece);
-    // A piece must not come before one whose append was answered before this one was called.
+    // A piece must not precede another piece whose append had completed before its own append began.
     let earliest = Number.POSITIVE_INFINITY;
     for (const piece of inOrder.reverse()) {
       if (piece.calledAt > earliest)
@@ -61,7 +64,7 @@ export class AppendChecker {
     for (const read of this.#reads) this.#checkRead(read, ends);
   }
 
-  /** Where each piece in the file ends. */
+  /** Returns the end offset of each piece in the file, and checks it against the response of the append. */
   #findPieceEnds(content: Buffer): Map<AppendedPiece, number> {
     const ends = new Map<AppendedPiece, number>();
     for (let at = 0; at < content.length; ) {

@@ -1,20 +1,23 @@
-/** What locks protect: data that clients read, change and write back. If the lock keeps its promise, they do so one after the other. */
+/**
+ * An external resource that a lock protects. If the lock is correct, clients never read, modify and write it
+ * concurrently.
+ */
 import type { Dice } from './swarm.js';
 import type { SimulatedProcess, SimulatedTime } from './time.js';
 
-/** Duration of one way to the cell or back, ms. Sometimes it is longer than any lease. */
+/** Usual maximum one-way delay to the counter, in ms. A share of the messages can take longer than any lease. */
 const SHORT_DELAY_MS = 20;
 const LONG_DELAY_SHARE = 0.1;
 
 /**
- * A number outside of the cluster, far away from its clients. A client that adds one to it reads it first. The cell knows the greatest token that it has seen,
- * in reads too, and refuses smaller ones, unless it was told to be careless.
+ * A counter outside the cluster, which clients increment with a read and a write. It stores the highest fencing token
+ * of any read or write, and rejects lower tokens unless fencing is disabled.
  */
 export class FencedCounter {
-  /** The number, and how often one was added to it. The difference is the number of lost updates. */
+  /** The counter's value. It is lower than `updates`, the number of increments, if updates were lost. */
   value = 0;
   updates = 0;
-  /** How often a client was refused. */
+  /** Number of requests that were rejected because of a stale fencing token. */
   rejectedCount = 0;
   readonly #time: SimulatedTime;
   readonly #dice: Dice;
@@ -22,7 +25,7 @@ export class FencedCounter {
   readonly #fenced: boolean;
   #highestToken = 0;
 
-  /** `far_ms`: the longest time that one way may take. */
+  /** `delay_ms_max` is the maximum one-way delay between a client and the counter. */
   constructor(time: SimulatedTime, dice: Dice, delay_ms_max: number, fenced = true) {
     this.#time = time;
     this.#dice = dice;
@@ -30,12 +33,15 @@ export class FencedCounter {
     this.#fenced = fenced;
   }
 
-  /** Updates that were overwritten by a client that had not seen them. */
+  /** Number of increments that were overwritten by a client that had not read them. */
   get lost(): number {
     return this.updates - this.value;
   }
 
-  /** Reads the number, and writes one more. False when the cell refused. The write may arrive after its client has stopped waiting. */
+  /**
+   * Reads the counter and writes the next value. Returns false if the fencing token was rejected. The write can arrive
+   * after the client has stopped waiting.
+   */
   async increment(process: SimulatedProcess, token: number): Promise<boolean> {
     const value = await this.#request(process, token, () => this.value);
     if (value === null) return false;
@@ -47,7 +53,7 @@ export class FencedCounter {
     return written !== null;
   }
 
-  /** Runs `act` at the cell; null when the token is too old. */
+  /** Runs `action` at the counter after a network delay. Resolves to null if the fencing token is stale. */
   #request<T>(process: SimulatedProcess, token: number, action: () => T): Promise<T | null> {
     return new Promise((resolve) => {
       const arrive = () => {

@@ -1,4 +1,7 @@
-/** Holders that do not return cache lines, and clients that give up holds after their permission was revoked. */
+/**
+ * Tests holders that ignore cache line recalls, and clients that release their holds after their permission was
+ * revoked.
+ */
 import { expect } from 'chai';
 import { isReleasingOwnHold } from '../../node/requests/letting-go.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
@@ -19,7 +22,9 @@ let operator: Cluster;
 
 const secretOf = (user: string) => `${user}@sim/${user.padEnd(43, 'x')}`;
 
-/** n1 leads `c` and n2 the only shard, so that overdue holders are reported over the network. */
+/**
+ * Starts a cluster in which n1 leads `c` and n2 the only shard, so that overdue holders are reported over the network.
+ */
 async function start(): Promise<void> {
   cluster = new SimulatedCluster(1, { shards: 1 });
   cluster.network.hasCertificates = true;
@@ -42,14 +47,14 @@ async function login(rights: string, options: Partial<ConnectOptions> = {}, name
   return await cluster.result(cluster.client(name, options, identity));
 }
 
-/** Returns the virtual time that the write took, ms. */
+/** Writes a key as the operator and returns the simulated duration of the write, in ms. */
 async function write(value: number, key = KEY): Promise<number> {
   const startedAt = cluster.time.now();
   await cluster.result(operator.cache().set(key, value, { durability: 'quorum', timeout_ms: 20_000 }));
   return cluster.time.now() - startedAt;
 }
 
-/** Takes a line as a cache that never answers a recall. Returns the grant. */
+/** Takes a cache line like a cache that never responds to a recall. Returns the grant number. */
 async function takeLine(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
   const { value } = await cluster.result(holder.command('line.take', [mode, backup], { key }));
   return (value as [number])[0];

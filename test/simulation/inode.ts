@@ -1,23 +1,28 @@
-/** The content of a simulated file: what a reader sees (the page cache), and what survives a power cut. */
+/**
+ * The content of a simulated file: the page cache, which readers see, and the durable copy, which survives a power
+ * failure.
+ */
 import type { Random } from '../../protocol/env.js';
 
-/** The smallest piece that a disk writes as a whole. */
+/** The largest unit that the disk writes atomically. */
 export const SECTOR_BYTES = 512;
 
-/** What a power cut does to a write that was not synced. `torn`: some of its sectors are written. */
+/** What a power failure does to an unsynced write. `torn` means that only some of its sectors are written. */
 export type CrashOutcome = 'lost' | 'kept' | 'torn';
 
-/** A write that is not on the medium yet. */
+/** A write that is in the page cache but not yet durable. */
 export interface PendingWrite {
   readonly offset: number;
   readonly data: Buffer;
-  /** True once its callback was called, or its process has ended: only from then on does a sync have to cover it. */
+  /** True once the write has completed or its process has exited. A sync need not cover the write before then. */
   finished: boolean;
-  /** True when a sync of this write has failed: the system no longer knows that it has to be written, so no later sync writes it. */
+  /**
+   * True if a sync of this write has failed. The system then treats its pages as clean, so no later sync writes them.
+   */
   syncFailed: boolean;
 }
 
-/** The bytes of a file. Bytes that were never written are zeros. */
+/** A growable byte buffer for a file's content. Bytes that were never written are zero. */
 class FileContent {
   length = 0;
   #bytes = Buffer.alloc(0);
@@ -51,7 +56,7 @@ class FileContent {
 }
 
 export class Inode {
-  /** The path under which the file was opened or renamed last. Faults refer to it. */
+  /** The path under which the file was last opened or renamed. Injected faults match against this path. */
   path = '';
   #cached = new FileContent();
   #durable = new FileContent();
@@ -65,7 +70,7 @@ export class Inode {
     return this.#cached.read(offset, length);
   }
 
-  /** Writes are visible at once, and durable after a later sync. The caller sets `finished` when it calls back. */
+  /** Adds a write that is visible immediately and durable after a sync. The caller sets `finished` on completion. */
   write(offset: number, data: Buffer): PendingWrite {
     const write = { offset, data: Buffer.from(data), finished: false, syncFailed: false };
     this.#cached.write(offset, write.data);
@@ -73,19 +78,19 @@ export class Inode {
     return write;
   }
 
-  /** The process has ended: its writes are in the page cache like all others, and the next sync covers them. */
+  /** Marks all writes as finished because their process has exited, so that the next sync covers them. */
   onProcessExit(): void {
     for (const write of this.#pending) write.finished = true;
   }
 
-  /** The writes that a sync which starts now has to make durable. */
+  /** Returns the writes that a sync must make durable if it starts now. */
   unsyncedChanges(): PendingWrite[] {
     return this.#pending.filter((write) => write.finished && !write.syncFailed);
   }
 
   /**
-   * A sync has succeeded. What another sync has made durable meanwhile is not written again, because it may have changed since. A write whose sync had failed
-   * is lost if a later write is durable now.
+   * Makes the writes of a successful sync durable. Skips those that a concurrent sync has already persisted, because
+   * their bytes may have been overwritten since. A write whose sync had failed is lost once a later write is durable.
    */
   markSynced(covered: readonly PendingWrite[]): void {
     const done = new Set(covered);
@@ -94,12 +99,12 @@ export class Inode {
     this.#pending = this.#pending.filter((write, i) => !done.has(write) && !(write.syncFailed && i < last));
   }
 
-  /** A sync has failed: no later one makes these writes durable. */
+  /** Records a failed sync. No later sync makes the affected writes durable. */
   markSyncFailed(): void {
     for (const write of this.unsyncedChanges()) write.syncFailed = true;
   }
 
-  /** The power fails: each pending write meets the fate that `fate` returns for it. */
+  /** Simulates a power failure. `fate` decides whether each unsynced write is lost, kept or torn. */
   crash(random: Random, fate: () => CrashOutcome): void {
     for (const write of this.#pending) {
       const outcome = fate();
@@ -111,14 +116,14 @@ export class Inode {
     this.#cached = this.#durable.copy();
   }
 
-  /** A bit rots on the medium, and so in the page cache too. */
+  /** Flips one bit in both the durable copy and the page cache. */
   flip(bit: number): void {
     this.#cached.flip(bit);
     this.#durable.flip(bit);
   }
 }
 
-/** The pieces of a write that reached the medium: a random half of its sectors, or the first ones. */
+/** Yields the sectors of a torn write that reached the disk: either a random subset or a random prefix. */
 function* survivingSectors(write: PendingWrite, random: Random): Generator<[number, Buffer]> {
   const end = write.offset + write.data.length;
   const isPrefix = random.uint32() % 2 === 0;

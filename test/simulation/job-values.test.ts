@@ -1,4 +1,4 @@
-/** Results, progress and rate limits, from the library through simulated nodes. */
+/** Tests job results, progress and rate limits from the client library through simulated nodes. */
 import { expect } from 'chai';
 import type { Cluster, Handler, JobNews, Queue, Task, WorkFailure, WorkOptions } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';

@@ -1,6 +1,6 @@
 /**
- * Checks after every event the promises of Raft (paper, figure 3), and the assumptions behind them, from outside: in every log, and in every message between
- * nodes. That costs little, because a replica is looked at only when it has changed.
+ * Checks the Raft safety properties (paper, figure 3) and their assumptions after every event, by inspecting every log
+ * and every message between nodes. This is cheap because a replica is checked only when it has changed.
  */
 
 import type { Node } from '../../node/node.js';
@@ -17,20 +17,20 @@ import { InvariantViolation } from './promise.js';
 import type { CommittedEntry } from './shadow.js';
 import { IsolationChecker } from './touch-watch.js';
 
-/** What the judge asks the simulation. */
+/** The information that `RaftChecker` needs from the simulation. */
 export interface RaftCheckerContext extends GroupHistoryContext {
-  /** Index of the checkpoint that a node's replica would have after a power cut, 0 for none. */
+  /** Returns the index of the replica's checkpoint that would survive a power failure, or 0 if there is none. */
   checkpointIndex(id: string, group: string): number;
-  /** True when the disk of this node was damaged, so that it needs a repair. */
+  /** True if a fault has corrupted the node's disk, so that a repair is expected. */
   isCorrupted(id: string): boolean;
-  /** True when an older copy of the node's data folder was put back, and the node does not know that yet. */
+  /** True if the node's data directory was rolled back to an older copy, and the node has not detected that yet. */
   isRolledBack(id: string): boolean;
-  /** The clock of a node, ms. */
+  /** Returns the time on the node's own clock, in ms. */
   clock(id: string): number;
   readonly election_ms: number;
 }
 
-/** What was last seen of a replica. */
+/** The state of a replica when the checker last inspected it. */
 interface ReplicaObservation {
   readonly replica: Replica;
   readonly raft: RaftGroup;
@@ -43,22 +43,25 @@ interface ReplicaObservation {
   start: number;
   repairing: boolean;
   /**
-   * The replica has to hold all entries up to here before its repair is over: those that were committed when the repair began, or that it had acknowledged
-   * before.
+   * Index up to which the replica must have the log before its repair ends. It covers the entries that were committed
+   * when the repair began, and those that the replica had acknowledged earlier.
    */
   repairTarget: number;
-  /** Members that got a vote or an acknowledgement from this node before its restart. Under repair, it has to hear their terms first. */
+  /**
+   * Members that received a vote or an acknowledgement from this node before its restart. During a repair, the node
+   * must learn their terms before it responds.
+   */
   readonly promisedTo: ReadonlySet<string>;
-  /** Under repair: the term that each other member has told first. */
+  /** The first term that each other member reported to this replica. Used during a repair. */
   readonly reportedTerms: Map<string, number>;
-  /** The log was compared with those of others up to here. */
+  /** Index up to which the replica's log has been compared with the logs of other nodes. */
   comparedIndex: number;
 }
 
-/** What a node has promised in a group, and must not forget. */
+/** The term and vote that a node has sent to its peers in one Raft group, and so must not forget. */
 interface AnnouncedState {
   term: number;
-  /** The term of its last vote, and the candidate. */
+  /** Term of the node's last vote. `vote` is the candidate that it voted for. */
   voteTerm: number;
   vote: string;
 }
@@ -70,7 +73,7 @@ export class RaftChecker {
     { readonly node: Node; readonly observed: readonly ReplicaObservation[] }
   >();
   readonly #announcedStates = new Map<string, AnnouncedState>();
-  /** "n1/c": the members that ever got a vote or an acknowledgement from the node. */
+  /** The members that ever received a vote or an acknowledgement from a replica, keyed by `node/group`. */
   readonly #promiseRecipients = new Map<string, Set<string>>();
   readonly #isolationChecker: IsolationChecker;
   readonly #context: RaftCheckerContext;
@@ -85,19 +88,19 @@ export class RaftChecker {
     return this.#historyOf(group).committed;
   }
 
-  /** The committed entries of `group` behind `from`, up to `to`, in order. */
+  /** Returns the committed entries of `group` after `from`, up to and including `to`. */
   entries(group: string, from = 0, to = this.committed(group)): CommittedEntry[] {
     return this.#historyOf(group).entriesBetween(from, to);
   }
 
-  /** The last committed configuration of `group`. */
+  /** Returns the last committed configuration of `group`. */
   configuration(group: string): Configuration {
     return this.#historyOf(group).configuration;
   }
 
   /**
-   * True when `group` can go on with these nodes alone, by every configuration that may be in force on some node: the last committed one, and the later ones in
-   * any log.
+   * True if the nodes that `has` selects are a quorum of `group` in every configuration that can be active on some
+   * node: the last committed one, and any later one in a log.
    */
   hasQuorum(group: string, has: (id: string) => boolean): boolean {
     const { configuration, configuredAt } = this.#historyOf(group);
@@ -109,7 +112,7 @@ export class RaftChecker {
     return [configuration, ...pending].every((candidate) => isQuorum(candidate, has));
   }
 
-  /** Checks a node that has done something. @throws BrokenPromise, InvariantError */
+  /** Checks the replicas of a node that has just run. @throws InvariantViolation, InvariantError */
   checkNode(id: string, node: Node): void {
     if (this.#context.isRolledBack(id)) return;
     let instance = this.#nodeInstances.get(id);
@@ -133,12 +136,14 @@ export class RaftChecker {
   }
 
   /**
-   * From now on, a checkpoint of a node survives a power cut. So the term in which its last entry was committed has to be durable: only leaders of that or a
-   * later term have everything that the checkpoint covers. @throws BrokenPromise
+   * Checks a checkpoint that can now survive a power failure. The node's durable term must be at least the term in
+   * which the checkpoint's last entry was committed, because only leaders from that term on have all entries that the
+   * checkpoint covers.
+   * @throws InvariantViolation
    */
   checkCheckpoint(id: string, group: string, { index, configuration }: CheckpointMetadata): void {
     this.#historyOf(group).checkCheckpoint(id, index, configuration);
-    // The log of an older copy is checked only once the node knows that it begins anew.
+    // The log of a rolled-back data directory is not checked until the node has detected the rollback.
     if (this.#context.isRolledBack(id)) return;
     const commitTerm = this.#historyOf(group).commitTermOf(index);
     const term = this.#raftOf(id, group)?.durableTerm ?? commitTerm;
@@ -148,14 +153,17 @@ export class RaftChecker {
       );
   }
 
-  /** Forgets what a node has promised, because it has another disk now. */
+  /** Forgets a node's terms, votes and acknowledgements, because its disk was replaced. */
   forget(id: string): void {
     this.#nodeInstances.delete(id);
     for (const map of [this.#announcedStates, this.#promiseRecipients])
       for (const key of map.keys()) if (key.startsWith(`${id}/`)) map.delete(key);
   }
 
-  /** A node sends a message to another one. It must not forget what it promises there. @throws BrokenPromise */
+  /**
+   * Checks a message between nodes, and records the term, vote or acknowledgement that the sender must not forget.
+   * @throws InvariantViolation
+   */
   checkMessage(from: string, to: string, message: Message): void {
     switch (message.kind) {
       case 'vote_request':
@@ -179,7 +187,7 @@ export class RaftChecker {
         this.#recordTerm(from, message.group, message.term);
         this.#recipientsOf(from, message.group).add(to);
         const raft = this.#raftOf(from, message.group);
-        // Of a node on an older copy, only the log from before is known here.
+        // For a node with a rolled-back data directory, the checker knows only the log from before the rollback.
         if (raft !== undefined && !this.#context.isRolledBack(from) && message.match > raft.log.durable)
           throw new InvariantViolation(
             `${from} ${message.group}: acknowledged entry ${message.match}, but is durable only up to ${raft.log.durable}`,
@@ -190,7 +198,7 @@ export class RaftChecker {
         for (const [group, term] of message.groups) {
           const terms = this.#observationOf(to, group)?.reportedTerms;
           if (!terms?.has(from)) terms?.set(from, term);
-          // Nobody has to wait for removed members: those that removed them are in a later term.
+          // A repair need not wait for removed members, because the members that removed them are in a later term.
           for (const id of message.removed) if (!terms?.has(id)) terms?.set(id, 0);
         }
         break;
@@ -199,14 +207,15 @@ export class RaftChecker {
     }
   }
 
-  // A node has started: what it promised and what was durable must still be there.
+  // Checks that a restarted node still has its durable entries, its term and its vote.
   #onNodeStarted(id: string, node: Node): { node: Node; observed: readonly ReplicaObservation[] } {
     const before = this.#nodeInstances.get(id)?.observed ?? [];
     for (const { raft: old } of before) {
       const raft = node.groups.replica(old.id)?.raft;
       if (raft === undefined) continue;
       if (raft.isRepairing) {
-        // The promises of the lost log no longer count, and all members that got them have lost their links.
+        // The term and vote in the lost log no longer bind the node, and every member that received them has lost its
+        // link to it.
         this.#announcedStates.delete(`${id}/${old.id}`);
         continue;
       }
@@ -245,7 +254,8 @@ export class RaftChecker {
     return instance;
   }
 
-  // What was durable before a start has to be there after it, or in a checkpoint. A snapshot removes entries that contradict it.
+  // Entries that were durable before a restart must still be in the log or in a checkpoint, unless a snapshot has
+  // replaced them because they conflict with it.
   #keepsDurableEntries(old: LogView, current: LogView): boolean {
     const { durable } = old;
     const { index, term } = current.start;
@@ -298,7 +308,7 @@ export class RaftChecker {
     observed.repairing = raft.isRepairing;
   }
 
-  // Purged entries are committed, and in a checkpoint that survives a power cut. Terms never fall along a log.
+  // Compacted entries must be committed and covered by a durable checkpoint, and terms must not decrease along the log.
   #checkCompaction(id: string, raft: RaftGroup): void {
     const { index, term } = raft.log.start;
     const next = raft.log.termAt(index + 1) ?? term;
@@ -323,8 +333,8 @@ export class RaftChecker {
       throw new InvariantViolation(`${id} voted in ${group} while under repair`);
   }
 
-  // A replica under repair must not take part in a term that a member may have left with its help (node/raft/repair.ts). Members that joined later never had
-  // its help.
+  // A replica under repair must not respond in a term that another member may already have left with the help of this
+  // replica's lost votes or acknowledgements. Members that joined later never received any.
   #checkCanRespond(id: string, group: string, term: number): void {
     const observed = this.#observationOf(id, group);
     if (!observed?.raft.isRepairing) return;
@@ -343,7 +353,7 @@ export class RaftChecker {
       );
   }
 
-  // Log Matching: compares entries that were appended, or read back from disk to be applied.
+  // Checks Log Matching for entries that were appended, or read back from disk to be applied.
   #checkLogMatching(id: string, observed: ReplicaObservation): void {
     const { id: group, log } = observed.raft;
     const history = this.#historyOf(group);
@@ -372,17 +382,20 @@ export class RaftChecker {
       throw new InvariantViolation(
         `${id} ${raft.id}: committed entry ${commit} of term ${term} by counting replicas in term ${raft.term}`,
       );
-    // A node that learns of the commit later may be in another configuration by then, or in none.
+    // Check only the first node to commit the entry. A node that learns of the commit later can be in another
+    // configuration, or in none.
     if (isFirstToCommit) this.#checkDurable(id, observed, commit, term);
   }
 
   #checkDurable(id: string, { raft, last }: ReplicaObservation, index: number, term: number): void {
     const { configuration } = raft.view();
     const holds = (voter: string) => this.#hasDurableEntry(voter, raft.id, index, term);
-    // A committed entry may be followed at once by the next change of members.
+    // The next membership change can immediately follow a committed entry, so also accept a quorum of the previous
+    // configuration.
     const before = raft.configurationAt(Math.max(last, raft.log.start.index));
     if (isQuorum(configuration, holds) || isQuorum(before, holds)) return;
-    // A voter under repair may have lost what it told the leader: it gets its vote back only when it holds that again (node/raft/repair.ts).
+    // A voter under repair may have lost an entry that it acknowledged. It regains its vote only once it has that entry
+    // again.
     const isRepairing = (voter: string) => !holds(voter) && this.#raftOf(voter, raft.id)?.isRepairing === true;
     const voters = allMembers(configuration).filter((voter) => isVoter(configuration, voter));
     if (!isQuorum(configuration, (voter) => holds(voter) || isRepairing(voter)))
@@ -401,7 +414,8 @@ export class RaftChecker {
     return log.start.index > index || log.termAt(index) === term;
   }
 
-  // Checks what a leader believes about the logs of others. A member in a later term may have cut its log since.
+  // Checks the leader's match indexes against the followers' logs. Skips a member in another term, which may have
+  // truncated its log.
   #checkMatches(id: string, raft: RaftGroup): void {
     for (const [other, match] of Object.entries(raft.matchIndexes())) {
       const peer = this.#raftOf(other, raft.id);
@@ -441,7 +455,7 @@ export class RaftChecker {
     return announced;
   }
 
-  // The last state before a node ended still counts: what was durable then is on the disk.
+  // Also returns the last state of a node that is down, because what was durable then is still on its disk.
   #observationOf(id: string, group: string): ReplicaObservation | undefined {
     return this.#nodeInstances.get(id)?.observed.find(({ raft }) => raft.id === group);
   }

@@ -1,4 +1,7 @@
-/** How to begin each declared wait and hold, and how another user can tell that it has ended. */
+/**
+ * Test cases for operations that wait or that hold a resource: how to start each, and how another user can detect its
+ * end.
+ */
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import type { OperationName } from '../../protocol/operations.js';
@@ -8,21 +11,21 @@ import { LOCK_MODES } from '../../protocol/services/locks.js';
 const LONG_WAIT_MS = 60_000;
 const { s: S, x: X } = LOCK_MODES;
 
-/** The queue, lock, semaphore or key of one case. */
+/** The resource name (queue, lock, semaphore or key) and the two clients of one test case. */
 export interface CaseContext {
   readonly name: string;
-  /** The user whose permissions change. */
+  /** The client of the user whose permissions change. */
   readonly user: Cluster;
   readonly other: Cluster;
 }
 
 export interface WaitCase {
-  /** Makes `wait` wait. The result is passed to `unblock`. */
+  /** Makes the resource unavailable, so that `wait` blocks. The result is passed to `unblock`. */
   block?(context: CaseContext): Promise<unknown>;
   wait(context: CaseContext): Promise<unknown>;
-  /** Provides what the user waits for. */
+  /** Makes the resource that the user waits for available. */
   unblock(context: CaseContext, blocked: unknown): Promise<unknown>;
-  /** True if the user has not taken what `unblock` provided. Omitted if the wait takes nothing. */
+  /** True if the waiting user did not get the resource that `unblock` provided. Omitted if the wait takes nothing. */
   isStillAvailable?(context: CaseContext): Promise<boolean>;
   /** True if the operation needs no permission, so that only the removal of the user ends it. */
   readonly isAlwaysPermitted?: true;
@@ -72,7 +75,7 @@ const createEventCase = (operation: 'queue.listen' | 'queue.events'): WaitCase =
   },
 });
 
-/** The other user owns the line, and ignores the recall until `unblock`. */
+/** Builds a case in which the other user owns the cache line and ignores the recall until `unblock`. */
 const createCacheLineCase = (wait: WaitCase['wait']): WaitCase => ({
   block: async ({ other, name }) =>
     ((await other.command('line.take', [TAKE_MODE.X, 0], onKey(name))).value as readonly number[])[0],
@@ -141,7 +144,7 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   },
 };
 
-/** Waits that are not just one pending command. */
+/** Cases in which the wait consists of more than one pending command. */
 export const OTHER_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
   'a fenced command': {
     wait: ({ user, name }) =>

@@ -1,4 +1,7 @@
-/** Revocation ends every declared wait and hold within a second, and leaves the permitted ones alone. */
+/**
+ * Tests that a revocation ends every affected wait and hold within a second, and does not disturb those that are still
+ * permitted.
+ */
 import { expect } from 'chai';
 import type { Cluster, Task } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -15,7 +18,7 @@ const ALL_RIGHTS: PackedPermission[] = [['write', 'all', '*']];
 const REDUCED_RIGHTS = RESOURCE_KINDS.map((kind): PackedPermission => ['write', kind, 'kept:*']);
 const secretOf = (user: string, character = 'x') => `${user}@sim/${character.repeat(43)}`;
 
-/** Three nodes with the users ann and bob, who both begin with `write all`. */
+/** A three-node cluster with the users ann and bob, who both start with `write all`. */
 class RevocationFixture {
   readonly cluster = new SimulatedCluster(1);
   operator!: Cluster;
@@ -51,7 +54,7 @@ class RevocationFixture {
   }
 }
 
-/** `state` is 'waiting', 'done' or an error code. */
+/** Tracks a call. The returned `state` is 'waiting', 'done' or the call's error code. */
 function trackCall(call: Promise<unknown>): { state: string } {
   const tracked = { state: 'waiting' };
   call.then(
@@ -61,13 +64,16 @@ function trackCall(call: Promise<unknown>): { state: string } {
   return tracked;
 }
 
-/** Begins every case on a name that ann loses and on one that she keeps, and reports what `change` does to them. */
+/**
+ * Starts every wait and hold case on a resource that ann will lose and on one that she keeps, and reports the effect of
+ * `change`.
+ */
 async function observeCases(change: (fixture: RevocationFixture) => Promise<unknown>, isRemoval: boolean) {
   const fixture = await new RevocationFixture().open();
   const { cluster, other } = fixture;
   const runAll = <T, R>(items: readonly T[], act: (item: T) => Promise<R>) =>
     cluster.result(Promise.all(items.map(act)));
-  // Separate clients, because a revoked hold is news for every `lock.news` of its session.
+  // Use separate clients, because a revoked hold would complete every `lock.news` request of its session.
   const [waiter, listener, holder] = [
     await fixture.login('ann'),
     await fixture.login('ann'),

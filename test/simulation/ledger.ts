@@ -1,29 +1,32 @@
-/** The ledger: which seeds kept their promises at which commit. It has a line for each run, and is part of the sources. */
+/**
+ * The history of simulator runs, in the checked-in file `ledger.jsonl`. Each line records which seeds passed at which
+ * commit.
+ */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { WorkloadName } from './swarm.js';
 import { type SeedTotals, sumTotals } from './tally.js';
 
-/** A run of many seeds. */
+/** One line of the run history: the totals of one run of many seeds. */
 interface RunRecord extends SeedTotals {
-  /** The commit that was played; '+' means that there were uncommitted changes. */
+  /** The commit that was tested. A trailing '+' means that there were uncommitted changes. */
   readonly commit: string;
   readonly first: number;
-  /** What clients did, if the seeds did not choose it. */
+  /** The workload, if it was forced for all seeds. */
   readonly work?: WorkloadName | undefined;
 }
 
-/** Relative to the folder in which npm runs scripts. */
+/** Path of the run history, relative to the directory in which npm runs scripts. */
 const HISTORY_PATH = join('test', 'simulation', 'ledger.jsonl');
 
-/** Adds a run. */
+/** Appends a run to the run history. */
 export function recordRun(first: number, totals: SeedTotals, work?: WorkloadName): void {
   const line: RunRecord = { commit: currentCommit(), first, work, ...totals };
   appendFileSync(HISTORY_PATH, `${JSON.stringify(line)}\n`);
 }
 
-/** The sum of all runs. A seed that broke a promise and kept it in a later run counts as kept. */
+/** Returns the totals of all recorded runs. A seed that failed and then passed in a later run counts as passed. */
 export function readRecordedTotals(): SeedTotals {
   const text = existsSync(HISTORY_PATH) ? readFileSync(HISTORY_PATH, 'utf8') : '';
   const lines = text
@@ -37,7 +40,7 @@ export function readRecordedTotals(): SeedTotals {
       const failed = line.failed.filter(
         ({ seed }) => !lines.slice(i + 1).some((later) => later.work === line.work && hasPassed(seed, later)),
       );
-      // A seed that was played again counts once.
+      // A failed seed that was rerun counts only once.
       return { ...line, failed, seeds: line.seeds - line.failed.length + failed.length };
     }),
   );

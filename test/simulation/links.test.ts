@@ -1,10 +1,10 @@
-/** Silent links, long partitions, slow links and address changes in a simulated cluster. All times are virtual. */
+/** Tests blackholed links, long partitions, slow links and address changes. All times are simulated. */
 import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
 import { findPlacementProblem } from './whereabouts.js';
 import { makeLeader, membersOf, STEP_TIMEOUT_MS, startCluster } from './words.js';
 
-/** Service must resume within this time after the network returns, ms. */
+/** Service must resume within this time after the network recovers, in ms. */
 const RESUME_MS = 3000;
 /** 500 kbit/s. */
 const SLOW_BYTES_PER_MS = 62.5;
@@ -133,7 +133,7 @@ describe('address changes', () => {
     cluster.start(...Object.keys(addresses));
   }
 
-  /** Waits until all members are connected, and every member and the map have all current addresses. */
+  /** Waits until all members are connected, and every member and the cluster map have all current addresses. */
   async function waitUntilAddressesKnown(cluster: SimulatedCluster): Promise<void> {
     const isKnown = (id: string) =>
       cluster.map?.member(id)?.address === cluster.address(id) &&
@@ -167,7 +167,7 @@ describe('address changes', () => {
     await waitUntilAddressesKnown(cluster);
     await makeLeader(cluster, 'n3', 's0');
     await cluster.advance(1000);
-    // A relayed connection would be lost with its relay.
+    // Block the other nodes, so that the request cannot be proxied through them.
     for (const id of ['n1', 'n2']) cluster.network.block('a', id);
     const { value } = await cluster.result(client.admin('status', {}, { node: 'n3', timeout_ms: 1000 }));
     expect(value).to.include({ node: 'n3', address: '127.0.0.1:7203' });

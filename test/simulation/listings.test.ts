@@ -1,4 +1,7 @@
-/** Scoped listings, blocked jobs and the authorities of secrets are the same after every leader has changed. */
+/**
+ * Tests that permission-filtered listings, blocked jobs and the certificate authorities of secrets survive a failover
+ * of all groups.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';

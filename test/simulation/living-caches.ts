@@ -1,25 +1,28 @@
-/** Checks the committed log of `c`: the session of a living cache may be ended only by itself, by a cache of the same name, or by its TTL. */
+/**
+ * Checks the committed log of the coordination group: a cache's session may be ended only by that cache, by a cache of
+ * the same name, or by its TTL.
+ */
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
 import type { SessionService } from '../../node/services/sessions.js';
 import { isCacheClient } from '../../protocol/services/cache.js';
 import { InvariantViolation } from './promise.js';
 
-/** Watches a machine of `c` while it applies entries. */
+/** Checks which client ends each cache session while the coordination group's log is replayed. */
 export class CacheSessionChecker {
   readonly #sessions: SessionService;
-  /** The client names of all sessions so far. */
+  /** The client name of every session so far, by session ID. */
   readonly #clientNames = new Map<number, string>();
 
   constructor(sessions: SessionService) {
     this.#sessions = sessions;
   }
 
-  /** An entry has been applied. @throws BrokenPromise */
+  /** Checks the sessions that an applied entry has ended. @throws InvariantViolation */
   onApplied({ index }: LogPosition, { session: sender, ended }: ApplyResult): void {
     const opened = this.#sessions.find(index);
     if (opened !== undefined) this.#clientNames.set(index, opened.client);
-    // The entry was no command: the session has expired.
+    // The entry is not a client command, so any session that it ended has expired.
     if (sender === 0) return;
     for (const session of ended) {
       const client = this.#clientNames.get(session) ?? '';

@@ -1,6 +1,6 @@
 /**
- * Messages are lent until they are confirmed: none is lost with a client that gave up, died or lost its session, and no client gets one that belongs to
- * another.
+ * Tests that a delivery stays unconfirmed until the client has it. No message is lost if a client aborts, dies or loses
+ * its session, and no client gets a message that belongs to another.
  */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -83,7 +83,7 @@ describe('unconfirmed deliveries', () => {
     await cluster.advance(100);
     cluster.processOf('worker').pause();
     await cluster.result(other.queue('jobs').enqueue('job'));
-    // By the client's clock the session may have ended, but the cluster allows for a wrong clock.
+    // By the client's clock the session may have expired, but the cluster allows extra time for clock drift.
     await cluster.advance(0.95 * TTL_MS);
     cluster.processOf('worker').resume();
     expect(await cluster.result(call)).to.have.property('body', 'job');
@@ -103,7 +103,7 @@ describe('unconfirmed deliveries', () => {
   it('does not redeliver a consumed message if the worker blocks its event loop right after receiving it', async () => {
     await cluster.result(other.queue('jobs').produce('job'));
     const consumed = worker.queue('jobs').consume({ visibility_ms: 60_000 });
-    // Work that was put off until then is not done.
+    // Block the event loop before any deferred work of the client can run.
     const blocked = consumed.then(() => cluster.processOf('worker').blockEventLoop());
     await cluster.result(blocked);
     const [message] = await consumed;

@@ -1,33 +1,40 @@
-/** What clients believe to hold, according to the handles of the library. No two beliefs may exclude each other. */
+/**
+ * Tracks the locks and permits that clients believe they hold, according to their handles, and checks that none
+ * conflict.
+ */
 import type { Cluster, Lock, Permits } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { HistoryPoint } from './history/history.js';
 import { areModesCompatible } from './history/modes.js';
 import { InvariantViolation } from './promise.js';
 
-/** A client that is awake learns of a loss within this, ms. */
+/** Maximum time until a running client is notified that it has lost a hold, in ms. */
 const LOSS_NOTIFICATION_MS_MAX = 5;
 
-/** A lock or permits that a client got, until it begins to release them or learns of their loss. */
+/**
+ * A lock or permits that a client believes it holds, from the grant until it starts the release or learns of the loss.
+ */
 export class ClientHold {
   readonly client: Cluster;
   readonly owner: string;
   readonly handle: Lock | Permits;
-  /** True when the cluster may take the lock away although the session is open: then the client learns it only later. */
+  /**
+   * True if the hold has a time limit, so the cluster can end it while the session is open and before the client knows.
+   */
   readonly hasTimeLimit: boolean;
-  /** When the client asked for it. */
+  /** When the client requested the hold. */
   readonly requestedAt: HistoryPoint;
-  /** When the client asked for the first of the beliefs that the cluster counts as the same hold: if the hold ends, all of them do. */
+  /** When the client requested the outermost of its nested holds on this lock. Nested holds all end together. */
   readonly heldSince: HistoryPoint;
   readonly session: number;
-  /** True once its signal was aborted. */
+  /** True once the handle's abort signal has notified the client that the hold is lost. */
   isLossNotified = false;
-  /** True once the client has begun to release it. */
+  /** True once the client has begun to release the hold. */
   isReleasing = false;
-  /** When the client should have learned of its loss, ms; 0: it has lost nothing. */
+  /** Simulated time since which the client should know that the hold is lost, in ms, or 0 if it is not lost. */
   lostAt = 0;
 
-  /** `under`: the belief that the owner had in the same lock when it asked for more. */
+  /** `outer` is the hold that the owner already had on the same lock, if this is a nested acquire. */
   constructor(
     client: Cluster,
     owner: string,
@@ -50,18 +57,21 @@ export class ClientHolds {
   readonly #cluster: SimulatedCluster;
   readonly #byLock = new Map<string, Set<ClientHold>>();
   readonly #byClient = new Map<string, Set<ClientHold>>();
-  /** Lock -> a hold that was requested up to this simulated time, ms, may have been revoked. While revokes are running, every hold may be. */
+  /**
+   * By lock name: the number of revokes in flight, and the simulated time at which the last one ended. A hold may have
+   * been revoked if a revoke is in flight, or if it was requested before that time.
+   */
   readonly #revokes = new Map<string, { inFlight: number; endedAt: number }>();
 
   readonly #permits: number;
 
-  /** `permits`: those of each semaphore. */
+  /** `permits` is the permit limit of each semaphore. */
   constructor(cluster: SimulatedCluster, permits: number) {
     this.#cluster = cluster;
     this.#permits = permits;
   }
 
-  /** What a client believes to hold. */
+  /** Returns the holds that a client believes it has. */
   holdsOf(client: string): readonly ClientHold[] {
     return [...(this.#byClient.get(client) ?? [])];
   }
@@ -72,13 +82,16 @@ export class ClientHolds {
     this.check(hold);
   }
 
-  /** The client was told of the loss, or begins to release. */
+  /** Stops tracking a hold that the client has lost or is releasing. */
   remove(hold: ClientHold): void {
     this.#byLock.get(hold.handle.name)?.delete(hold);
     this.#byClient.get(hold.client.clientId)?.delete(hold);
   }
 
-  /** A client begins to revoke the lock. Call the returned function when it is certain that the revoke is over; until then it may take effect. */
+  /**
+   * Records the start of a revoke. The revoke can take effect until the returned function is called, so call that only
+   * once the outcome is certain.
+   */
   beginRevoke(lock: string): () => void {
     const revokes = this.#revokes.get(lock) ?? { inFlight: 0, endedAt: Number.NEGATIVE_INFINITY };
     this.#revokes.set(lock, revokes);
@@ -89,13 +102,16 @@ export class ClientHolds {
     };
   }
 
-  /** True when the cluster may have taken the lock away, and the news may be on its way. */
+  /** True if the cluster may have revoked or expired the hold without the client knowing yet. */
   mayBeRevoked({ hasTimeLimit, handle, heldSince }: ClientHold): boolean {
     const revokes = this.#revokes.get(handle.name);
     return hasTimeLimit || (revokes !== undefined && (revokes.inFlight > 0 || heldSince.time <= revokes.endedAt));
   }
 
-  /** True while the client is awake or computing, and has every reason to believe that it holds the lock. Changes nothing in the client. */
+  /**
+   * True if the client is entitled to assume that it holds the lock: its process is not stopped, and its session is
+   * open. Has no side effects on the client.
+   */
   isHeld(hold: ClientHold): boolean {
     const { client, session, isReleasing, isLossNotified } = hold;
     if (isReleasing || isLossNotified || this.mayBeRevoked(hold)) return false;
@@ -103,7 +119,7 @@ export class ClientHolds {
     return process.alive && !process.stopped && client.session.id === session && client.session.state === 'open';
   }
 
-  /** @throws BrokenPromise when another client has a belief that excludes this one */
+  /** Checks that no other client believes it has a conflicting hold. @throws InvariantViolation */
   check(hold: ClientHold): void {
     if (!this.isHeld(hold)) return;
     const { handle, owner } = hold;
@@ -128,7 +144,7 @@ export class ClientHolds {
         );
   }
 
-  /** A client has done something: its beliefs must be right, and it must know what it has lost. @throws BrokenPromise */
+  /** Checks that a client's holds do not conflict, and that it was notified of any loss. @throws InvariantViolation */
   checkClient(client: Cluster): void {
     const holds = this.#byClient.get(client.clientId);
     if (holds === undefined || holds.size === 0) return;

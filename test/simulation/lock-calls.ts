@@ -1,4 +1,7 @@
-/** Uses locks and permits through the library, as one client would. Every call is recorded, and every hold is watched until its end. */
+/**
+ * Calls the client library's lock and semaphore API for the lock workload. Records every call, and tracks every hold
+ * until it ends.
+ */
 import type { Cluster, Lock, LockContext, LockMode } from '../../protocol/client/types.js';
 import { CallChecker, type CallResult } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -8,35 +11,35 @@ import { LockHistories, PERMITS, SEMAPHORE } from './lock-records.js';
 import { InvariantViolation } from './promise.js';
 import { FASTEST_CLOCK_RATE } from './time.js';
 
-/** Settings of a request. Times in ms. */
+/** Timeouts and other settings of one lock or semaphore request. */
 export interface LockRequestSettings {
   readonly timeout_ms: number;
   readonly wait_ms: number;
   readonly hold_ms?: number;
   readonly delay_ms?: number;
-  /** True when the time-out is longer than any fault lasts. */
+  /** True if the timeout is longer than any fault lasts, so that the call must succeed. */
   readonly mustSucceed?: boolean;
-  /** The client gives up after this time, by its own clock. */
+  /** Time after which the client cancels the request, by its own clock. */
   readonly cancelAfter_ms?: number;
 }
 
-/** An owner of locks, with its beliefs. */
+/** A lock owner, with the holds that it believes it has. */
 export interface LockOwner {
   readonly client: Cluster;
-  /** Unique in the history. */
+  /** Owner ID, unique within the recorded history. */
   readonly id: string;
-  /** null: the owner acquires one lock, once. */
+  /** The owner's lock context, or null if the owner acquires a single lock once. */
   readonly context: LockContext | null;
   holds: ClientHold[];
-  /** True when the outcome of a request is unknown. Then the owner makes no more requests. */
+  /** True if the outcome of one of the owner's requests is unknown. The owner then makes no more requests. */
   hasUnknownOutcome: boolean;
 }
 
-/** Errors that can come with time alone. */
+/** The error code that any lock call can return if the hold expires. */
 const LOCK_LOST_CODES: ReadonlySet<string> = new Set(['LOCK_LOST']);
-/** Definite errors after which the lock may still have been granted for a while: it was given back. */
+/** Definite errors after which the lock may still have been granted briefly, and then released. */
 const MAYBE_GRANTED_CODES: ReadonlySet<string> = new Set(['LOCK_LOST', 'CANCELLED']);
-/** Time-out of a release. A refused one is tried again up to RELEASES_MAX times, after RELEASE_AGAIN_MS, ms. */
+/** Timeout of a release, in ms. A rejected release is attempted up to `RELEASE_ATTEMPTS_MAX` times. */
 const RELEASE_TIMEOUT_MS = 4000;
 const RELEASE_ATTEMPTS_MAX = 50;
 const RELEASE_RETRY_MS = 300;
@@ -46,7 +49,7 @@ export class LockCalls {
   readonly records = new LockHistories();
   readonly clientHolds: ClientHolds;
   readonly #cluster: SimulatedCluster;
-  /** Requests that clients are waiting for. */
+  /** Acquire requests that are in flight. */
   readonly #pendingRequests = new Set<{ owner: LockOwner; names: readonly string[]; requestedAt: HistoryPoint }>();
   #ownerCount = 0;
 
@@ -60,7 +63,7 @@ export class LockCalls {
     return { client, id: `${client.clientId}.${++this.#ownerCount}`, context, holds: [], hasUnknownOutcome: false };
   }
 
-  /** Requests locks, all or none. Returns 'ok' or the code of the error. */
+  /** Acquires all of the given locks or none. Returns 'ok' or the error code. */
   async acquire(
     owner: LockOwner,
     wanted: readonly (readonly [string, LockMode])[],
@@ -113,8 +116,8 @@ export class LockCalls {
     );
     this.#pendingRequests.delete(request);
     for (const lock of locks) {
-      // A lock that is acquired again ends when the earlier hold ends, even if the news of that end is already on its way. It is a hold of its own only if the
-      // earlier one was lost before this one was granted.
+      // A nested hold ends with the outer hold, even if the notification of that end is already in flight. It is
+      // independent only if the outer hold was lost before this one was granted.
       const outer = before.find(({ handle }) => handle.name === lock.name);
       const isIndependent = outer === undefined || outer.isLossNotified || this.clientHolds.mayBeRevoked(outer);
       const hasTimeLimit = outer?.hasTimeLimit === true || (isIndependent && (settings.hold_ms ?? 0) > 0);
@@ -123,7 +126,7 @@ export class LockCalls {
     return code;
   }
 
-  /** Takes permits, as an owner of its own. */
+  /** Acquires semaphore permits for a new owner, and returns that owner. */
   async acquirePermits(client: Cluster, permits: number, settings: LockRequestSettings): Promise<LockOwner> {
     const records = this.records.permits;
     const owner = this.createOwner(client, null);
@@ -139,7 +142,7 @@ export class LockCalls {
       const signal = cancelAfter_ms === undefined ? {} : { signal: this.#abortAfter(clientId, cancelAfter_ms) };
       const taken = await client.semaphore(SEMAPHORE).acquire(permits, { timeout_ms, wait_ms, ...signal });
       const hold = new ClientHold(client, owner.id, taken, false, requestedAt);
-      // Others may learn of it only in the order of their answers.
+      // Record the hold now, so that holds are checked in the order of their responses.
       this.#trackHold(owner, hold);
       return { output: true };
     };
@@ -157,7 +160,7 @@ export class LockCalls {
     return owner;
   }
 
-  /** Changes the mode of a lock. Returns 'ok' or the code of the error. */
+  /** Changes the mode of a held lock. Returns 'ok' or the error code. */
   async convert(
     owner: LockOwner,
     { handle: lock }: ClientHold,
@@ -197,7 +200,9 @@ export class LockCalls {
     return code;
   }
 
-  /** Releases everything that the owner has. `pick` chooses the next one out of the remaining number. */
+  /**
+   * Releases all holds of an owner. `pick` receives the number of remaining holds, and returns the index of the next.
+   */
   async releaseAll(owner: LockOwner, pick: (count: number) => number): Promise<void> {
     while (owner.holds.length > 0) {
       const [hold] = owner.holds.splice(pick(owner.holds.length), 1);
@@ -205,7 +210,7 @@ export class LockCalls {
     }
   }
 
-  /** Releases something, unless the client was told that it is lost. */
+  /** Releases a hold, with retries, unless the client already knows that it is lost. */
   async release(owner: LockOwner, hold: ClientHold): Promise<void> {
     owner.holds = owner.holds.filter((other) => other !== hold);
     for (let i = 0; i < RELEASE_ATTEMPTS_MAX && hold.handle.state === 'held'; i++) {
@@ -214,7 +219,7 @@ export class LockCalls {
     }
     if (hold.handle.state === 'held') throw new InvariantViolation(`${hold.owner} cannot release ${hold.handle.name}`);
     if (hold.handle.state === 'lost') {
-      // A client that asks is told at once; its listeners are called right after that.
+      // The handle's state changes to 'lost' immediately, but the abort listeners run just afterwards.
       await this.sleep(hold.client, 0);
       if (!hold.isLossNotified)
         throw new InvariantViolation(`${hold.handle.name} is lost, but the abort signal of ${hold.owner} did not fire`);
@@ -222,7 +227,7 @@ export class LockCalls {
     this.clientHolds.remove(hold);
   }
 
-  /** Revokes a lock, at once or after a while. */
+  /** Revokes a lock after `after_ms`, or immediately if that is 0. */
   async revoke(client: Cluster, lock: string, after_ms: number, timeout_ms: number): Promise<void> {
     const endRevoke = this.clientHolds.beginRevoke(lock);
     const send = async (): Promise<CallResult<unknown>> => {
@@ -234,7 +239,7 @@ export class LockCalls {
     await this.calls.call(client, { description, time_ms: timeout_ms, mustSucceed: false }, send, listener);
   }
 
-  /** Waits for that long by the client's clock. Time does not count while the client is paused. */
+  /** Waits for `ms` on the client's clock. If the client is paused, the wait does not end before it resumes. */
   sleep({ clientId }: Cluster, ms: number): Promise<void> {
     const process = this.#cluster.processOf(clientId);
     return new Promise((resolve) => {
@@ -247,7 +252,7 @@ export class LockCalls {
     this.clientHolds.checkClient(client);
   }
 
-  /** A client was killed: everything that it had and requested ends with its session. */
+  /** Records that all holds and requests of a killed client end with its session. */
   onClientKilled({ clientId }: Cluster): void {
     for (const hold of this.clientHolds.holdsOf(clientId)) {
       this.#recordPossibleLoss(hold);
@@ -276,7 +281,8 @@ export class LockCalls {
       send,
       {
         ok: () => {
-          // The end of the session has released the lock, unless it was taken away before. The library does not tell the difference.
+          // If the session has ended, that released the lock, unless the lock was revoked earlier. The client library
+          // reports success in both cases.
           const { id, state } = client.session;
           const mayBeRevoked = this.clientHolds.mayBeRevoked(hold) && (state !== 'open' || id !== hold.session);
           recordOutcome(mayBeRevoked ? undefined : true);
@@ -302,7 +308,10 @@ export class LockCalls {
     );
   }
 
-  /** Returns a function that records the end: true when it was released, null when that was refused, undefined when it is unknown. */
+  /**
+   * Records the start of a release. The returned function records its outcome: true if it succeeded, null if it was
+   * rejected, undefined if unknown.
+   */
   #recordRelease({ client, owner, handle }: ClientHold): (outcome: true | null | undefined) => void {
     const { holds, permits } = this.records;
     const recorder = 'permits' in handle ? permits : holds;
@@ -331,7 +340,7 @@ export class LockCalls {
     if (signal.aborted && !hold.isLossNotified) onLost();
   }
 
-  /** Records that a request may have been granted, and may be given back at any time then. */
+  /** Records that a failed request may have been granted, and may then be undone at any time. */
   #recordPossibleGrant({ client, id, holds }: LockOwner, name: string, requestedAt: HistoryPoint): void {
     const { clientId } = client;
     const existing = holds.find(({ handle }) => handle.name === name)?.handle;
@@ -346,7 +355,7 @@ export class LockCalls {
     this.records.recordHoldEnd(clientId, name, id, requestedAt);
   }
 
-  /** Records that a belief may have ended by now. */
+  /** Records in the history that a hold may have ended by now. */
   #recordPossibleLoss(hold: ClientHold): void {
     const { client, owner, handle } = hold;
     const since = this.clientHolds.mayBeRevoked(hold) ? hold.requestedAt : undefined;
@@ -362,22 +371,22 @@ export class LockCalls {
     return { description, time_ms: timeout_ms + wait_ms, mustSucceed, allowedErrors };
   }
 
-  /** Errors that a request may get because of others. */
+  /** Returns the error codes that contention with other owners can cause for a request. */
   #contentionErrors(
     { holds }: LockOwner,
     names: readonly string[],
     { wait_ms }: LockRequestSettings,
   ): ReadonlySet<string> {
     const allowedErrors = new Set([...LOCK_LOST_CODES, wait_ms > 0 ? 'LOCK_TIMEOUT' : 'WOULD_BLOCK']);
-    // When every owner waits for only one lock, there can be no deadlock.
+    // DEADLOCK is impossible for a request that does not wait, from an owner that holds nothing.
     if (wait_ms > 0 || holds.length > 0) allowedErrors.add('DEADLOCK');
-    // A further request for a lock fails when its owner loses the hold that it had.
+    // A nested request fails if the owner loses its existing hold on that lock.
     if (holds.some(({ handle }) => names.includes(handle.name))) allowedErrors.add('NOT_HOLDER');
     return allowedErrors;
   }
 
   #checkWaitDuration(description: string, requestedAt: HistoryPoint, { wait_ms }: LockRequestSettings): void {
-    // Cluster time may be late, and may follow the slowest possible clock.
+    // A wait can last longer than requested, but can be shorter only by the drift of the fastest clock.
     const waited = this.#now - requestedAt.time;
     if (waited * FASTEST_CLOCK_RATE < wait_ms - 1)
       throw new InvariantViolation(`${description}, but received LOCK_TIMEOUT after only ${waited.toFixed(1)} ms`);

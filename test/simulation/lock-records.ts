@@ -1,4 +1,4 @@
-/** The histories of locks and semaphores as their clients saw them, and the models that have to explain them. */
+/** Records the lock and semaphore histories that clients observed, and checks that they are linearizable. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { checkLinearizable, type LinearizabilityResult } from './history/check.js';
 import { groupByKey, type HistoryPoint, HistoryRecorder } from './history/history.js';
@@ -10,15 +10,15 @@ import { createSemaphoreModel, type PermitsInput, type PermitsOutput } from './h
 import { InvariantViolation } from './promise.js';
 import type { LockKind, NamedLock } from './swarm.js';
 
-/** How often an owner acquires a lock at most. */
+/** Maximum nesting depth of an owner's acquires of one lock. */
 export const NESTED_MAX = 3;
-/** The only semaphore, and its permits. */
+/** Name of the workload's only semaphore. */
 export const SEMAPHORE = 'gate';
 export const PERMITS = 2;
 
 type HistoryCheck = (history: readonly HoldOperation[]) => LinearizabilityResult<HoldInput, HoldOutput>;
 
-/** The models that have to explain the history of a lock, for each kind of lock. */
+/** The models against which a lock's history must be linearizable, by kind of lock. */
 const CHECKS_BY_KIND: Readonly<Record<LockKind, readonly HistoryCheck[]>> = {
   plain: [createCheck(ownerAwareMutex), createCheck(fencedMutex), createCheck(multiModeLockModel)],
   nested: [
@@ -32,28 +32,34 @@ const CHECKS_BY_KIND: Readonly<Record<LockKind, readonly HistoryCheck[]>> = {
 export class LockHistories {
   readonly holds = new HistoryRecorder<HoldInput, HoldOutput>();
   readonly permits = new HistoryRecorder<PermitsInput, PermitsOutput>();
-  /** Client -> the last moment at which it knew that its session was open. */
+  /** The last moment at which each client knew that its session was open. */
   readonly #lastKnownOpen = new Map<string, { holds: HistoryPoint; permits: HistoryPoint }>();
 
-  /** A client has done something. If its session is open, it knows that. */
+  /** Records that the client knows its session to be open at this moment, if it is. */
   onClientActivity({ clientId, session }: Cluster, now: number): void {
     if (session.state !== 'open') return;
     this.#lastKnownOpen.set(clientId, { holds: this.holds.moment(now), permits: this.permits.moment(now) });
   }
 
-  /** Records that the owner's hold may have ended at any time since `since`; default: since its client last knew that its session was open. */
+  /**
+   * Records that an owner's hold on a lock may have ended at any time since `since`. Default: since the client last
+   * knew that its session was open.
+   */
   recordHoldEnd(client: string, lock: string, owner: string, since?: HistoryPoint): void {
     const moment = since ?? this.#lastKnownOpen.get(client)?.holds;
     if (moment !== undefined) this.holds.recordUnknownSince(moment, client, lock, { op: 'end', owner });
   }
 
-  /** The same for permits. */
+  /**
+   * Records that an owner's permits may have been released at any time since `since`. Default: since the client last
+   * knew that its session was open.
+   */
   recordPermitsEnd(client: string, owner: string, since?: HistoryPoint): void {
     const moment = since ?? this.#lastKnownOpen.get(client)?.permits;
     if (moment !== undefined) this.permits.recordUnknownSince(moment, client, SEMAPHORE, { op: 'end', owner });
   }
 
-  /** @throws BrokenPromise */
+  /** Checks that the history of each lock and of the semaphore is linearizable. @throws InvariantViolation */
   check(locks: readonly NamedLock[]): void {
     const byLock = groupByKey(this.holds.history(), ({ object }) => object);
     for (const { name, kind } of locks)

@@ -1,6 +1,6 @@
 /**
- * Checks the committed log of `c` entry by entry: which owners hold and wait for which locks, and what must be true of that under any rules. It reads the rows
- * of the tables, and does not ask how they came about.
+ * Checks the lock invariants after each committed entry of the coordination group. It reads the holders and waiters
+ * from the state machine's tables, and does not depend on the logic that produced them.
  */
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import { openLockEvents } from '../../node/services/locks/news.js';
@@ -12,19 +12,22 @@ import type { Table } from '../../node/services/table.js';
 import type { Tables } from '../../node/services/tables.js';
 import { InvariantViolation } from './promise.js';
 
-/** Greater than any index. */
+/** Added to a request's log index so that it sorts after all lock conversions. Greater than any index. */
 const NON_CONVERSION_OFFSET = 2 ** 52;
 const SHARED = 1;
 const EXCLUSIVE = 3;
 
-/** A hold as it was after an entry. This is a copy, because rows change. */
+/** A copy of a hold's mode and expiry after an entry, because the row itself is mutable. */
 interface HoldSnapshot {
   readonly hold: Hold;
   readonly mode: number;
   readonly end: number;
 }
 
-/** An owner in a cycle, as the refusal names it: what it waits for, and what it holds that the owner before it waits for. */
+/**
+ * One owner in the cycle that a DEADLOCK error reports: the lock and mode that it waits for, and the mode of the hold
+ * with which it blocks the previous owner.
+ */
 interface DeadlockParticipant {
   readonly session: number;
   readonly owner: number;
@@ -33,28 +36,28 @@ interface DeadlockParticipant {
   readonly holds: number;
 }
 
-/** The state after an entry. */
+/** The holders and waiters of all locks after one entry. */
 interface LockSnapshot {
-  /** Lock -> owner -> its hold. */
+  /** The holds, by lock name and then by owner. */
   readonly held: ReadonlyMap<string, ReadonlyMap<LockOwner, HoldSnapshot>>;
   readonly requests: readonly LockRequest[];
-  /** Owner -> its birth. */
+  /** The `birth` value of each owner, by owner name. A higher value means a younger owner. */
   readonly births: ReadonlyMap<string, number>;
 }
 
-/** Watches a machine of `c` while it applies entries. */
+/** Checks the lock tables while the coordination group's log is replayed. */
 export class LockChecker {
   readonly #machine: GroupMachine;
   readonly #sessions: SessionService;
   readonly #state: LockState;
-  /** The news for sessions about their holds. */
+  /** The table of events that notify sessions of changes to their holds. */
   readonly #events: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
-  /** Requests for a stronger mode of a lock that the owner holds: they come before all others. */
+  /** Requests to convert a held lock to a stronger mode. They take priority over all other waiters. */
   readonly #conversions = new WeakSet<RequestItem>();
   #previous: LockSnapshot = { held: new Map(), requests: [], births: new Map() };
-  /** Lock -> its last token. */
+  /** The last fencing token of each lock. */
   readonly #lastTokens = new Map<string, number>();
-  /** Lock -> cluster time until which it must not be granted, because its holder has died. */
+  /** By lock name, the cluster time before which the lock must not be granted because its holder has died. */
   readonly #delayedUntil = new Map<string, number>();
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
@@ -64,7 +67,7 @@ export class LockChecker {
     this.#events = openLockEvents(tables);
   }
 
-  /** An entry has been applied. @throws BrokenPromise */
+  /** Checks all lock invariants after an entry has been applied. @throws InvariantViolation */
   onApplied(at: LogPosition, { session, lane, outcome, settled, ended }: ApplyResult): void {
     const locks = [...this.#state.locks.scan()].map(([, lock]) => lock);
     const requests = [...this.#state.requests.scan()].map(([, request]) => request);
@@ -94,7 +97,7 @@ export class LockChecker {
     this.#previous = current;
   }
 
-  // Every holder has an open session, is within its time limit, and is compatible with all others.
+  // Every holder must have an open session, be within its time limit, and be compatible with the other holders.
   #checkHolders({ name, holds }: Lock, { time }: LogPosition): void {
     const before = this.#previous.held.get(name);
     for (const hold of holds) {
@@ -114,7 +117,8 @@ export class LockChecker {
     }
   }
 
-  // Tokens never fall. They rise whenever a lock enters or leaves mode x, or is passed on in it; they stay the same while shared holders come and go.
+  // A fencing token must never decrease. It must increase whenever a lock enters or leaves exclusive mode or changes
+  // its exclusive holder, and must stay the same while only shared holders change.
   #checkToken({ name, token, holds }: Lock, { index }: LogPosition): void {
     const last = this.#lastTokens.get(name) ?? 0;
     if (holds.length === 0) return;
@@ -141,14 +145,15 @@ export class LockChecker {
     for (const { owner, mode } of holds) {
       const previousMode = before?.get(owner)?.mode ?? 0;
       if (previousMode >= mode) continue;
-      // The request that was granted: the command of this entry, or one that waited before and no longer does.
+      // The granted request is either this entry's command, or a request that was waiting before this entry and no
+      // longer is.
       const positions = this.#previous.requests
         .filter((request) => request.owner === owner && !requests.includes(request))
         .flatMap((request) => request.items.filter((item) => item.lock.name === name))
         .map((item) => this.#queuePositionOf(item));
       const position = Math.min(previousMode > 0 ? index : NON_CONVERSION_OFFSET + index, ...positions);
       for (const { owner: other, items, logIndex } of requests) {
-        // Requests that became due were granted before the command of this entry.
+        // Skip this entry's own request, because waiters that became grantable were granted before it ran.
         if (logIndex === index) continue;
         const overtaken = items.find(
           (item) => item.lock.name === name && !item.alreadyHeld && this.#queuePositionOf(item) < position,
@@ -161,7 +166,7 @@ export class LockChecker {
     }
   }
 
-  /** The place of an item in the queue. */
+  /** Returns the sort key of a request in a lock's wait queue: conversions first, then by log index. */
   #queuePositionOf(item: RequestItem): number {
     return (this.#conversions.has(item) ? 0 : NON_CONVERSION_OFFSET) + item.request.logIndex;
   }
@@ -200,7 +205,7 @@ export class LockChecker {
       throw new InvariantViolation(`two shared holders of a lock both waited to convert it to exclusive: ${names}`);
   }
 
-  // An owner that loses a hold without its own doing gets news of it.
+  // If a hold expires, the owner's session must get an event about it.
   #checkExpiryEvents({ held }: LockSnapshot, { time }: LogPosition): void {
     for (const [name, holds] of this.#previous.held) {
       for (const [owner, { hold, end }] of holds) {
@@ -213,12 +218,12 @@ export class LockChecker {
     }
   }
 
-  /** True when nothing keeps the request from this lock, not even an earlier request of the same owner. */
+  /** True if nothing blocks the request from this lock, not even an earlier request of the same owner. */
   #isFree(item: RequestItem, all: readonly LockRequest[]): boolean {
     return item.lock.delayUntil === 0 && this.#findBlockers(item, all).length === 0;
   }
 
-  /** The owners that keep a request from a lock: other holders, and conflicting requests before it. */
+  /** Returns the owners that block a request: conflicting holders, and conflicting requests ahead of it. */
   #findBlockers(item: RequestItem, all: readonly LockRequest[]): LockOwner[] {
     const { request, lock, mode } = item;
     const position = this.#queuePositionOf(item);
@@ -235,7 +240,7 @@ export class LockChecker {
     return [...holders, ...ahead].map(({ owner }) => owner);
   }
 
-  // There must be no cycle of waiting owners.
+  // The wait-for graph of lock owners must have no cycle.
   #checkNoDeadlock(requests: readonly LockRequest[]): void {
     if (requests.length < 2) return;
     const waitsFor = new Map<LockOwner, Set<LockOwner>>();
@@ -271,7 +276,7 @@ export class LockChecker {
   }
 }
 
-/** True when two owners can hold a lock at the same time in these modes: 1 s, 2 u, 3 x. */
+/** True if two owners can hold a lock concurrently in these modes (1: shared, 2: update, 3: exclusive). */
 function areCompatible(a: number, b: number): boolean {
   return a + b <= 3;
 }

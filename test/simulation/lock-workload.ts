@@ -1,4 +1,4 @@
-/** Clients that use locks and semaphores for their purposes, in all the ways that the library offers. */
+/** Workload that uses locks and semaphores in all the ways that the client library supports. */
 import type { Cluster, LockMode } from '../../protocol/client/types.js';
 import type { CallResult } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -10,23 +10,26 @@ import { InvariantViolation } from './promise.js';
 import type { Dice, NamedLock, SeedConfig } from './swarm.js';
 import type { ClientWorkload } from './workload.js';
 
-/** The time-out of a call is between these two, ms, plus the time that it waits for others. */
+/** Range of the random timeout of a call, in ms. The time that the call waits for a lock is additional. */
 const TIMEOUT_MS_MIN = 300;
 const TIMEOUT_MS_MAX = 6000;
-/** Time-out of a patient call, ms: longer than any fault lasts, so the call has to succeed. */
+/** Timeout of a call that must succeed, in ms. It is longer than any fault lasts. */
 const LONG_TIMEOUT_MS = 200_000;
-/** Most steps of an owner before it releases everything, and most attempts after a deadlock. */
+/** Maximum number of steps that an owner takes before it releases all its locks. */
 const STEPS_MAX = 4;
 const DEADLOCK_ATTEMPTS_MAX = 3;
-/** Most things that a client holds or requests at the same time. It makes further reads. */
+/** Maximum number of concurrent lock or semaphore actions per client. A client at this limit only reads. */
 const ACTIONS_PER_CLIENT_MAX = 6;
-/** Interval between checks whether anything is left, ms. */
+/** Interval between checks for leftover locks and permits at the end of a run, in ms. */
 const POLL_INTERVAL_MS = 200;
-/** A lock that no client of the workload uses. */
+/** Name of a lock that is reserved for the liveness probe, so that it is never contended. */
 const PROBE_LOCK = 'other';
-/** How often a client uses the tokens of many locks, in seeds that have this. */
+/** Probability that a read action floods a shard with fencing tokens, in seeds that enable floods. */
 const TOKEN_FLOOD_SHARE = 0.005;
-/** The modes in which mixed locks are requested, and those into which they are converted: many owners share a lock and then want it exclusively. */
+/**
+ * Modes in which locks of kind 'mixed' are acquired. Together with `CONVERSION_MODES`, the weights make many owners
+ * share a lock and then want it exclusively.
+ */
 const ACQUIRE_MODES: readonly [LockMode, ...LockMode[]] = ['s', 's', 'u', 'x'];
 const CONVERSION_MODES: readonly [LockMode, ...LockMode[]] = ['s', 'u', 'x', 'x'];
 
@@ -39,9 +42,8 @@ export class LockWorkload implements ClientWorkload {
   readonly #config: SeedConfig;
   readonly #dice: Dice;
   readonly #fencedResources: FencedResources;
-  /** Client -> number of things that it holds or requests. */
+  /** Number of lock or semaphore actions in progress, by client. */
   readonly #activeActions = new Map<string, number>();
-  /** True once there is a semaphore. */
   #hasSemaphore = false;
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
@@ -102,7 +104,7 @@ export class LockWorkload implements ClientWorkload {
     this.#locks.records.check(this.#config.locks.names);
   }
 
-  /** Acquires something, uses it and releases it; or takes a lock from others. */
+  /** Acquires, uses and releases locks or permits, or revokes a lock. */
   #runLockAction(client: Cluster): Promise<void> {
     const roll = this.#dice.fraction();
     if (roll < 0.5) return this.#useSingleLock(client, this.#drawSettings());
@@ -118,7 +120,7 @@ export class LockWorkload implements ClientWorkload {
     return dice.happens(0.2) ? this.#fencedResources.readWithOldFence(client) : this.#inspectLock(client);
   }
 
-  /** Uses one lock: acquires and releases it. */
+  /** Acquires one lock, uses it, possibly converts it, and releases it. */
   async #useSingleLock(client: Cluster, settings: LockRequestSettings): Promise<void> {
     const dice = this.#dice;
     const owner = this.#locks.createOwner(client, null);
@@ -134,7 +136,7 @@ export class LockWorkload implements ClientWorkload {
     await this.#locks.releaseAll(owner, () => 0);
   }
 
-  /** An owner acquires several locks, one after the other and together. After a deadlock it releases all of them and tries again. */
+  /** Acquires several locks for one owner, singly and together. After a deadlock, releases them all and retries. */
   async #useLockContext(client: Cluster): Promise<void> {
     const dice = this.#dice;
     const context = client.lockContext();
@@ -220,7 +222,7 @@ export class LockWorkload implements ClientWorkload {
     await this.#locks.revoke(client, name, this.#dice.pick([0, 0, 100, 1000]), this.#drawTimeout());
   }
 
-  /** Reads something about locks, and checks what is told about holders. */
+  /** Reads a lock's state, and checks that the response lists the client if it holds the lock. */
   async #inspectLock(client: Cluster): Promise<void> {
     const dice = this.#dice;
     const { name, kind } = this.#pickLock();
@@ -228,7 +230,7 @@ export class LockWorkload implements ClientWorkload {
     const ownHold = this.#locks.clientHolds
       .holdsOf(client.clientId)
       .find((candidate) => candidate.handle.name === name);
-    // If the lock may be converted, its token may have risen already.
+    // Do not fence the read if the lock can be converted, because its token may already have increased.
     const isFenced = ownHold !== undefined && 'fence' in ownHold.handle && kind !== 'mixed' && dice.happens(0.5);
     const fence = isFenced ? { fence: ownHold.handle.fence } : {};
     const send = async (): Promise<CallResult<unknown>> => {
@@ -252,7 +254,7 @@ export class LockWorkload implements ClientWorkload {
     });
   }
 
-  /** Does the work that the lock protects. */
+  /** Does the work that the lock protects: updates a fenced resource, or just holds the lock for a while. */
   async #useHold(owner: LockOwner, hold: ClientHold): Promise<void> {
     const dice = this.#dice;
     const { client } = owner;

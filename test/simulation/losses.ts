@@ -1,4 +1,7 @@
-/** Finds lines that were opened as of their last flush, because owner and backup were lost together: only there may a cluster have lost writes. */
+/**
+ * Finds the cache lines that reverted to their last flushed value because both the owner and the backup replica failed.
+ * Only such lines may lose acknowledged writes.
+ */
 import { ValueStore } from '../../node/services/cache/entries.js';
 import { KEY_ROW, LINE_ROW } from '../../node/services/cache/rows.js';
 import { decodeEntry } from '../../node/services/entry.js';
@@ -10,24 +13,24 @@ import { numberRow } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
 import type { CommittedEntry } from './shadow.js';
 
-/** Entries of lower kinds belong to the core. */
+/** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
-/** Versions that are skipped after a loss, because clients may have seen some of them. */
+/** Number of versions that a key skips after a data loss, because clients may have seen some of them. */
 export const LOST_VERSIONS = 2 ** 32;
 
 export interface CacheLoss {
   readonly key: string;
-  /** Index of the entry that opened the line. */
+  /** Index of the log entry that reverted the cache line. */
   readonly index: number;
-  /** The value in the row at that time: a MessagePack value, or null. */
+  /** The stored value to which the key reverted, as MessagePack, or null if it had none. */
   readonly value: Buffer | null;
   readonly version: number;
-  /** The sessions of the owner and of the backup. */
+  /** Session ID of the owning cache. `backup` is the session ID of its backup replica. */
   readonly owner: number;
   readonly backup: number;
 }
 
-/** The losses in a shard with these committed `entries`. */
+/** Replays a shard's committed entries, and returns the data losses that they caused. */
 export function findCacheLosses(group: string, entries: readonly CommittedEntry[]): CacheLoss[] {
   const tables = new Tables();
   const values = new ValueStore();
@@ -40,7 +43,7 @@ export function findCacheLosses(group: string, entries: readonly CommittedEntry[
   for (const { entry, at } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const owned: CacheLoss[] = [];
-    // Only the end of sessions can cause a loss.
+    // Only a sweep of ended sessions can cause a loss.
     if (decodeEntry(entry)?.kind === 'sweep')
       for (const [key, { owner, backup }] of lines.scan()) {
         const { position = 0, version = 0 } = rows.get(key) ?? {};
@@ -49,7 +52,7 @@ export function findCacheLosses(group: string, entries: readonly CommittedEntry[
       }
     const before = counts.lines.losses;
     machine.applyEntry(entry, at);
-    // Of a key without a value, only the version is stored.
+    // A key without a value has no row, so its version comes from the version counter.
     const versionOf = (key: string) => rows.get(key)?.version ?? counters.get(counterOf(key)) ?? 0;
     if (counts.lines.losses > before)
       losses.push(...owned.filter(({ key, version }) => versionOf(key) >= version + LOST_VERSIONS));
@@ -57,7 +60,7 @@ export function findCacheLosses(group: string, entries: readonly CommittedEntry[
   return losses;
 }
 
-/** Copies a value, because the store goes on changing. The body has the key before the value. */
+/** Returns a copy of a stored value, because the store keeps changing. Skips the key that precedes the value. */
 function copyValue(values: ValueStore, slot: number): Buffer | null {
   const body = slot === 0 ? undefined : values.find('')?.findBody(slot);
   return body === undefined ? null : Buffer.from(body.subarray(2 + body.readUInt16BE()));

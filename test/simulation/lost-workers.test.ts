@@ -1,4 +1,7 @@
-/** Jobs whose workers die, or whose nodes are stopped, in a simulated cluster: the rules of queues, with a real library, network and restarts. */
+/**
+ * Tests queue behaviour when workers die or all nodes stop, with the real client library and simulated network and
+ * restarts.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -7,7 +10,9 @@ import { STEP_TIMEOUT_MS, startCluster } from './words.js';
 const TTL_MS = 2000;
 const HOUR_MS = 3_600_000;
 
-/** Simulated processes get no signals. Workers that never end would keep listening for those of the real one. */
+/**
+ * Simulated processes get no signals, and a worker that never ends would leak its signal listeners on the real process.
+ */
 const NO_SIGNALS = { signals: false };
 
 describe('jobs after worker crashes and downtime', () => {

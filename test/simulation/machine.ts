@@ -1,4 +1,6 @@
-/** The machine of a node: its disk outlives its processes. It also remembers what was done to the disk. */
+/**
+ * The simulated machine of one node. It keeps the disk across process restarts, and tracks the faults injected into it.
+ */
 
 import type { Node } from '../../node/node.js';
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
@@ -14,45 +16,50 @@ import { asOlderRelease } from './older-release.js';
 import type { SimulatedStateStores } from './state-stores.js';
 import type { SimulatedProcess } from './time.js';
 
-/** What a machine loses with its disk. */
+/** A machine's disk and the state stores on it, which are replaced together. */
 export interface MachineStorage {
   readonly disk: SimulatedDisk;
-  /** State stores on the same disk. */
   readonly stores: SimulatedStateStores;
 }
 
-/** Errors of a node that finds damaged data. */
+/** Error codes with which a node exits when it detects corrupt or rolled-back data. */
 const CORRUPTION_CODES: ReadonlySet<string> = new Set(['ROT', 'OLDER_COPY']);
 
 export class SimulatedMachine {
   readonly id: string;
   address: string;
-  /** True for a node that joins an existing cluster. */
+  /** True if the node joins an existing cluster instead of being an initial member. */
   isJoiner: boolean;
-  /** True when the node has the name of another one, whose data is lost. */
+  /** True if the node runs on an empty disk under the name of a lost member. */
   isImpostor = false;
-  /** True when an older copy of its folder was put back, and the node has not found out yet: its data says nothing about what it had promised. */
+  /**
+   * True if the data directory was rolled back and the node has not detected that yet. Its data then does not reflect
+   * the votes and acknowledgements that it has sent.
+   */
   isRolledBack = false;
-  /** The newest version of entries that the node understands, as far as others can tell (older-release.ts). */
+  /** The highest entry format version that the node advertises. Lower it to simulate an older release. */
   entriesVersion = ENTRIES_VERSION;
-  /** True when others may know its starts by names that an older release gave. */
+  /** True if the node has ever simulated an older release, so peers may know its boot IDs in that release's format. */
   #ranOlderRelease = false;
-  /** The error of its wall clock, ms. */
+  /** Offset of the machine's wall clock from the true time, in ms. */
   clockError_ms = 0;
   process: SimulatedProcess | null = null;
   node: Node | null = null;
-  /** The error with which its process ended by itself last. */
+  /** The error with which the node's process last exited, or null if it was killed or stopped. */
   exitError: Error | null = null;
   disk: SimulatedDisk;
   stores: SimulatedStateStores;
-  /** Codes of errors with which the node may end by itself, or 'any'. Another error breaks a promise. */
+  /** Error codes with which the node is allowed to exit, or 'any'. Any other exit violates an invariant. */
   readonly #allowedExitCodes: Set<string>;
   readonly #wallTime: () => number;
-  /** How often its disk was damaged, and how often the node has ended because of that: each damage is found once. */
+  /**
+   * Number of corruptions injected into the disk. `#detectedCorruptions` counts the resulting exits, and must not
+   * exceed it.
+   */
   #injectedCorruptions = 0;
   #detectedCorruptions = 0;
 
-  /** `date` returns the true date, ms since 1970. */
+  /** `wallTime` returns the true wall-clock time, in ms since 1970. */
   constructor(id: string, address: string, isJoiner: boolean, storage: MachineStorage, wallTime: () => number) {
     this.id = id;
     this.address = address;
@@ -60,17 +67,16 @@ export class SimulatedMachine {
     this.#wallTime = wallTime;
     this.disk = storage.disk;
     this.stores = storage.stores;
-    // A node that joins asks like a client, so it may get the errors of clients.
+    // A joining node contacts the cluster as a client, so it can fail with any error that a client can get.
     this.#allowedExitCodes = new Set(isJoiner ? ALLOWED_ERRORS : []);
   }
 
-  /** The disk is replaced. */
   replaceDisk({ disk, stores }: MachineStorage): void {
     this.disk = disk;
     this.stores = stores;
   }
 
-  /** The clock of its process, ms. */
+  /** The time on the node process's clock, in ms, or 0 if the node is down. */
   get now(): number {
     return this.process?.now() ?? 0;
   }
@@ -79,21 +85,23 @@ export class SimulatedMachine {
     return this.#injectedCorruptions > 0;
   }
 
-  /** From now on, the node may end by itself because of faults: with errors of these codes, or with any error. */
+  /** Allows the node to exit with one of these error codes from now on, or with any error if none is given. */
   allowExit(...codes: readonly string[]): void {
     for (const code of codes.length === 0 ? ['any'] : codes) this.#allowedExitCodes.add(code);
   }
 
-  /** The disk was damaged: the node may end once because of that, and its next start has to repair it. */
+  /**
+   * Records an injected disk corruption. The node may exit once because of it, and must repair it at the next start.
+   */
   recordCorruption(): void {
     this.#injectedCorruptions++;
     this.allowExit(...CORRUPTION_CODES);
   }
 
-  /** The node has ended by itself. False when it had no reason to. */
+  /** Records that the node has exited with an error. Returns false if no injected fault explains the error. */
   recordExit({ code = '' }: FileError): boolean {
     if (CORRUPTION_CODES.has(code)) this.#detectedCorruptions++;
-    // A full disk may stop a node only at its start. Later it waits for room.
+    // A full disk may stop a node only during startup. A running node must wait for free space.
     if (code === 'ENOSPC' && this.node === null) return true;
     return (
       this.#allowedExitCodes.has('any') ||
@@ -101,31 +109,34 @@ export class SimulatedMachine {
     );
   }
 
-  /** Lets a bit rot in a row of its state store; false when there is none. */
+  /** Flips a bit in a random row of the state store. Returns false if there are no rows. */
   corruptRow(random: Random): boolean {
     return this.stores.corruptRow(this.#storePath, random);
   }
 
-  /** Removes a file or a folder while the node is down. If it is the folder of the state store, that is lost too. */
+  /** Deletes a file or directory while the node is down. Deleting the state store's directory also erases the store. */
   erase(path: string): void {
     const { disk, stores } = this;
     disk.erase(path);
     if (path === this.#storePath) stores.erase(path);
   }
 
-  /** Copies the data folder while the node is down. The returned function puts the copy back, and may be called only while the node is down again. */
+  /**
+   * Copies the data directory while the node is down. The returned function restores the copy, and must also be called
+   * only while the node is down.
+   */
   snapshot(): () => void {
     const copies = [this.disk.snapshot(), this.stores.snapshot(this.#storePath)];
     return () => {
       for (const restore of copies) restore();
       this.recordCorruption();
-      // A node that refills all groups anyway has nothing to find out.
+      // A node that is already repairing all its Raft groups has no rollback to detect.
       const { repairing = [], shards = 0 } = this.identity() ?? {};
       this.isRolledBack = repairing.length <= shards;
     };
   }
 
-  /** The identity on its disk; null when there is none that can be read. */
+  /** Returns the identity file on the disk, or null if it is missing or unreadable. */
   identity(): Identity | null {
     const path = `/${this.id}/identity.json`;
     try {
@@ -135,7 +146,7 @@ export class SimulatedMachine {
     }
   }
 
-  /** kill -9: the page cache survives. */
+  /** Simulates `kill -9`: the page cache survives. */
   kill(): void {
     this.disk.kill();
     this.stores.kill();
@@ -146,27 +157,27 @@ export class SimulatedMachine {
     this.stores.crash({ random });
   }
 
-  /** Paths of the segments of its log, oldest first. */
+  /** Returns the paths of the write-ahead log segments, oldest first. */
   segments(): string[] {
     const directory = `/${this.id}/log/`;
     const paths = this.disk.paths().filter((path) => path.startsWith(directory));
     return paths.filter((path) => parseSegmentName(path.slice(directory.length))?.isComplete);
   }
 
-  /** The checkpoint of a group that the node would have after a power cut. */
+  /** Returns the metadata of the Raft group's checkpoint that would survive a power failure. */
   checkpoint(group: string): CheckpointMetadata | undefined {
     const bytes = this.stores.flushedContent(this.#storePath).heads.get(group);
     return bytes && decodeCheckpointMetadata(bytes);
   }
 
-  /** Number of spaces in the state store whose rows belong to no checkpoint. */
+  /** Returns the number of key spaces in the state store that belong to no checkpoint. */
   countOrphanedSpaces(): number {
     const { heads: checkpoints, spaces } = this.stores.flushedContent(this.#storePath);
     const referenced = new Set([...checkpoints.values()].map((bytes) => decodeCheckpointMetadata(bytes).space));
     return [...spaces.keys()].filter((space) => !referenced.has(space)).length;
   }
 
-  /** The surroundings of a process on this machine. */
+  /** Creates the environment for a node process on this machine. */
   createEnvironment(process: SimulatedProcess, network: SimulatedNetwork, random: Random): Environment {
     const { disk, stores } = this;
     this.#ranOlderRelease ||= this.entriesVersion < ENTRIES_VERSION;

@@ -1,4 +1,7 @@
-/** `npm run simulate`: plays seeds of the simulated cluster, and reports the results. Exits with 1 when a promise was broken. */
+/**
+ * `npm run simulate`: runs seeds of the simulated cluster and reports the results. Exits with 1 if an invariant was
+ * violated.
+ */
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { readRecordedTotals, recordRun } from './ledger.js';
@@ -22,7 +25,7 @@ interface SimulateOptions {
   readonly total?: true;
 }
 
-/** Seeds between two lines about the progress. */
+/** Number of seeds between two progress lines. */
 const PROGRESS_INTERVAL_SEEDS = 100;
 
 const program = new Command('simulate')

@@ -1,4 +1,7 @@
-/** Nodes that join and leave a busy simulated cluster: clients are never interrupted, and all data ends up where it should be. */
+/**
+ * Tests nodes that join and leave a cluster under load: clients are never interrupted, and all shards reach their
+ * target nodes.
+ */
 import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
@@ -17,11 +20,11 @@ import {
 
 const SHARD_COUNT = 4;
 const REPLICA_COUNT = 3;
-/** Longest time until shards have moved, ms: two move at a time, and each replica is caught up first. */
+/** Maximum time for all shard moves, in ms. Two shards move at a time, and each new replica must catch up first. */
 const MOVE_TIMEOUT_MS = 120_000;
 
 describe('membership changes', () => {
-  /** Waits until these nodes are the members, and all shards are where they should be. */
+  /** Waits until exactly these nodes are members and all shards are on their target nodes. */
   async function waitForPlacement(cluster: SimulatedCluster, ...ids: readonly string[]): Promise<void> {
     await cluster.until(
       () => membersOf(cluster) === ids.join() && findPlacementProblem(cluster, REPLICA_COUNT) === '',
@@ -79,7 +82,7 @@ describe('membership changes', () => {
     cluster.kill('n1');
     await cluster.result(client.command('member.leave', ['n1'], { timeout_ms: 30_000 }));
     await waitForPlacement(cluster, 'n2', 'n3', 'n4');
-    // By now all nodes have recorded who is left.
+    // Wait until all nodes have persisted the remaining members.
     await cluster.advance(1000);
     for (const id of cluster.ids) cluster.kill(id);
     cluster.start(...cluster.ids);

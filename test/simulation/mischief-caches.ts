@@ -1,11 +1,14 @@
-/** Faults between the caches of nodes, in seeds whose clients use caches. */
+/** Faults that target a cache and its backup replica, for seeds with the cache workload. */
 import { blockLinks, type FaultInjector, linksBetween, noCleanup, pickCacheOwner } from './stage.js';
 
-/** A backup that does not answer for this long is suspected, ms. About then it is heard again. */
+/**
+ * Approximate time after which a cache suspects an unresponsive backup replica, in ms. The link is restored about then.
+ */
 const SUSPICION_MS = { min: 200, max: 400 };
 
 export const CACHE_FAULTS = {
-  // The owner's session ends while its writes are still on their way to the backup. By then the backup answers for the owner.
+  // The owner's session expires while its writes are still in flight to the backup replica, which by then has taken
+  // over for the owner.
   'owner behind a slow link': (context) => {
     const { cluster, dice } = context;
     const [owner, backup] = pickCacheOwner(context);
@@ -20,7 +23,8 @@ export const CACHE_FAULTS = {
     };
   },
 
-  // What the owner has just written is only with its backup; or with the former one, while the row already names the next.
+  // The owner dies while its latest writes exist only on its backup replica, or on the previous backup replica while
+  // the shard already names the next one.
   'owner ends behind its writes': (context) => {
     const { cluster, dice, after } = context;
     const [owner, backup] = pickCacheOwner(context);

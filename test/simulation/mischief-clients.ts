@@ -1,8 +1,9 @@
-/** Faults of the programs that use a cluster. This kind was added later than the others. */
+/** Faults of client processes. They were added after the base faults, so a seed draws them separately. */
 import { type FaultInjector, noCleanup } from './stage.js';
 
 export const CLIENT_FAULTS = {
-  // Mostly for longer than its session lasts: the session must go on, with everything that the client has.
+  // Blocks the client's event loop, possibly for longer than its session TTL. The session and all its holds must
+  // survive.
   'client computes': (context) => {
     const { cluster, dice, config } = context;
     const name = dice.pick(['', ...context.clients()]);

@@ -1,16 +1,16 @@
-/** Faults of clocks, and stops that are long by the calendar. */
+/** Faults that set a wall clock wrong, or stop the whole cluster for hours of wall-clock time. */
 import { type FaultContext, type FaultInjector, noCleanup, pickNode } from './stage.js';
 import type { Dice } from './swarm.js';
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 365 * 24 * HOUR_MS;
-/** One node is started up to this much later than the others, ms: longer than they wait for its clock. */
+/** Maximum delay with which the last node restarts, in ms. It is longer than the other nodes wait for its clock. */
 const RESTART_DELAY_MS_MAX = 15_000;
 
 /** The largest error of a skewed clock, ms. Larger errors are left to the fault 'wrong clock'. */
 export const SKEW_MS_MAX = 60_000;
 
-/** Draws an error of some seconds, in either direction, ms. */
+/** Returns a random clock error of 2 to 60 seconds in either direction, in ms. */
 export function drawSkew(dice: Dice): number {
   return dice.pick([-1, 1]) * (2000 + dice.fraction() * (SKEW_MS_MAX - 2000));
 }
@@ -24,7 +24,7 @@ export const SKEW_FAULTS = {
     return noCleanup;
   },
 
-  // Until the last node is back, the others can have no majority of right clocks.
+  // Until the last node has restarted, the running nodes may lack a majority of accurate clocks.
   'restart of all, one late': (context) => {
     for (const id of context.cluster.ids) context.cluster.kill(id);
     return () => restartAll(context);
@@ -65,7 +65,7 @@ export const WALL_CLOCK_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
-/** Starts all nodes again, one of them later than the others. */
+/** Restarts all nodes, one of them after a random delay. */
 function restartAll(context: FaultContext): void {
   const { cluster, dice, after } = context;
   const lateNode = pickNode(context);

@@ -1,18 +1,19 @@
 /**
- * Nodes that stop in good order, or end one after the other, in seeds whose clients use caches: nothing may be lost by that. All other faults are ended before,
- * and a stop counts only if no other fault happened meanwhile.
+ * Faults that must not lose cache writes: a graceful shutdown of all nodes, and the failure of a cache followed later
+ * by that of its backup replica. All other faults are healed first, and the guarantee applies only if no other fault
+ * interferes.
  */
 import { type FaultContext, type FaultInjector, noCleanup, pickCacheOwner } from './stage.js';
 
-/** Interval between checks whether all is well, and the longest wait for that, ms. */
+/** Interval between checks of whether the cluster is healthy, in ms. */
 const POLL_INTERVAL_MS = 50;
 const HEALTHY_WAIT_MS_MAX = 20_000;
-/** All nodes that were stopped are started again after this, ms. */
+/** Delay before the stopped nodes are restarted, in ms. */
 const RESTART_DELAY_MS = 5000;
-/** Time for a backup to write what it has, once all groups have leaders: between these two, ms. */
+/** Range of the time that a backup replica gets to flush its writes once all Raft groups have leaders, in ms. */
 const FLUSH_WAIT_MS_MIN = 200;
 const FLUSH_WAIT_MS_MAX = 1500;
-/** One-way delay during the stop, ms: if nodes are far apart, a stop may take too long to end in good order. */
+/** One-way network delay during a shutdown, in ms. With a longer delay, a graceful shutdown could time out. */
 const SHORT_DELAY = { min: 0.1, spread: 3 };
 
 export const SHUTDOWN_FAULTS = {
@@ -33,7 +34,8 @@ export const SHUTDOWN_FAULTS = {
     return noCleanup;
   },
 
-  // The session of the first node lasts longer than that. So its lines are closed, and its last writes were in the memory of the second one.
+  // The backup replica is killed before the owner's session expires. The owner's cache lines are therefore still
+  // blocked, and its last writes were only in the backup replica's memory.
   'owner and backup end, one after the other': (context) => {
     const { cluster, dice, after } = context;
     whenHealthy(context, (ids) => {
@@ -62,7 +64,9 @@ export const SHUTDOWN_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
-/** Ends all faults, and calls `act` once all nodes are up and their caches work; never if that takes too long. */
+/**
+ * Heals all faults, and calls `action` once all nodes and their caches are ready. Does nothing if that takes too long.
+ */
 function whenHealthy(context: FaultContext, action: (ids: readonly string[]) => void): void {
   const { cluster, config, after } = context;
   const ids = cluster.ids.filter((id) => !cluster.isRetired(id) && !cluster.isRemoved(id));
@@ -88,7 +92,7 @@ function whenHealthy(context: FaultContext, action: (ids: readonly string[]) => 
   poll();
 }
 
-/** Returns a function that tells whether no fault has begun or ended since. */
+/** Returns a function that checks that no fault has started or ended since this call. */
 function watchForFaults({ cluster, faultEvents }: FaultContext): () => boolean {
   const before = faultEvents();
   return () => faultEvents() === before && cluster.network.isUnimpaired;

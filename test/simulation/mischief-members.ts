@@ -1,11 +1,17 @@
-/** Members that join and leave during all other faults: on request, given up half-way, lost for good, and coming back where they are not wanted. */
+/**
+ * Membership faults: nodes join, leave, are permanently lost, restart after their removal, or reuse a lost member's
+ * name.
+ */
 import type { Member } from '../../node/services/cluster/members.js';
 import { type FaultContext, type FaultInjector, noCleanup, pickLeader } from './stage.js';
 import { hasQuorumAfterLeave, hasQuorumInAllGroups } from './whereabouts.js';
 
-/** With fewer members, any pause would stop the cluster, and the seed would prove nothing. */
+/**
+ * Minimum number of members that must remain. With fewer, any pause would stop the cluster and make the seed
+ * inconclusive.
+ */
 const MEMBERS_MIN = 3;
-/** A lost member is told to leave within this, ms: by then another one may have its part. */
+/** Maximum delay before the operator removes a lost member, in ms. Its replicas may already have been moved by then. */
 const REMOVAL_DELAY_MS_MAX = 20_000;
 
 export const MEMBERSHIP_FAULTS = {
@@ -31,7 +37,7 @@ export const MEMBERSHIP_FAULTS = {
     const members = activeMembers(context);
     const id = pickFrom(context, members);
     const survives = (other: string) => other !== id && isReliable(context, other);
-    // The shards of leaving members need others to go to.
+    // The remaining members must be able to take over the shards of the members that leave.
     if (members.length < MEMBERS_MIN || !hasQuorumInAllGroups(cluster, survives)) return noCleanup;
     cluster.retire(id);
     after(dice.fraction() * REMOVAL_DELAY_MS_MAX, () => context.sendOperatorRequest('member.leave', [id]));
@@ -48,7 +54,7 @@ export const MEMBERSHIP_FAULTS = {
     return noCleanup;
   },
 
-  // A name belongs to the data that it was used with: a node without the votes and the log of that member must not take its place.
+  // A member's name is bound to its data. A node without that member's votes and log must not replace it.
   'a node comes with the name of one that is lost': (context) => {
     const { cluster } = context;
     const id = pickFrom(
@@ -62,7 +68,10 @@ export const MEMBERSHIP_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
-/** Tells a member to leave. It may join again later. Only one at a time, because a member that is still to be told counts as staying. */
+/**
+ * Asks the operator to remove a member, if the cluster can survive that. Only one request can be in flight, because a
+ * member counts as staying until its removal is applied.
+ */
 function requestLeave(context: FaultContext, id: string): void {
   const others = activeMembers(context).filter((other) => other !== id);
   if (id === '' || others.length < MEMBERS_MIN || context.isOperatorBusy()) return;
@@ -70,7 +79,10 @@ function requestLeave(context: FaultContext, id: string): void {
     context.sendOperatorRequest('member.leave', [id]);
 }
 
-/** False for a frail node, which may be under repair at any time, and for a lost one: no group may depend on them. */
+/**
+ * False for a lost node and for the corruptible node, which can be under repair at any time. No quorum may depend on
+ * them.
+ */
 function isReliable({ cluster, config }: FaultContext, id: string): boolean {
   return id !== config.corruptibleNode && !cluster.isRetired(id);
 }

@@ -1,20 +1,23 @@
-/** Faults of checkpoints, of snapshots on their way, and of the data on a disk. */
+/** Faults that affect checkpoints, snapshot transfers and stored data. */
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeTickEntry } from '../../node/services/entry.js';
 import { SEGMENT_HEADER_BYTES } from '../../node/storage/segment.js';
 import type { SimulatedCluster } from './cluster.js';
 import { blockLinks, type FaultContext, type FaultInjector, linksBetween, noCleanup, pickNode } from './stage.js';
 
-/** The file of a state store: faults find the store by its path. */
+/** File name of a state store. Disk faults select the store by this path. */
 const STATE_STORE_FILE = 'data.mdb';
-/** Interval between checks whether something has happened, ms, and the most checks. */
+/** Interval between checks of a condition in `pollUntil`, in ms. */
 const POLL_INTERVAL_MS = 20;
 const POLLS_MAX = 1000;
-/** Entries that a leader without connection writes between two checks: more than the others commit meanwhile. */
+/** Number of entries that an isolated leader appends per poll: more than the other nodes commit in that time. */
 const UNCOMMITTED_ENTRIES_PER_POLL = 20;
-/** The part of the log budget that may be written again at most. With the default settings of a node, no more than that can be uncommitted. */
+/**
+ * Maximum share of the log budget for uncommitted entries, which the log may have to rewrite. A node with default
+ * settings cannot exceed this share.
+ */
 const UNCOMMITTED_SHARE_MAX = 1 / 8;
-/** Bytes of an entry that is alone in its run. */
+/** Size of a log entry that is alone in its entry batch. */
 const ENTRY_BYTES = 8;
 
 export const STORAGE_FAULTS = {
@@ -27,7 +30,7 @@ export const STORAGE_FAULTS = {
     return noCleanup;
   },
 
-  // The node ends when a commit is written but not flushed, flushed but not reported, or just reported.
+  // The node crashes when a state store commit is written but not flushed, flushed but not reported, or just reported.
   'end about a commit': (context) => {
     const { cluster, dice } = context;
     const id = pickNode(context);
@@ -50,7 +53,7 @@ export const STORAGE_FAULTS = {
     return () => faults.clearDelays();
   },
 
-  // As with other tenants of the machine, used-up bursts or copies of large files: no node is slower than the others.
+  // Simulates noisy neighbours, exhausted I/O burst credits or large file copies, which slow all nodes equally.
   'slow disks everywhere': ({ cluster, dice }) => {
     const ms = dice.between(200, 3000);
     cluster.note(`all disks take ${ms.toFixed(0)} ms to sync`);
@@ -61,8 +64,8 @@ export const STORAGE_FAULTS = {
     };
   },
 
-  // Keeps a node away until the log that it needs is removed, or for long. If it leads a group, it goes on writing for a while: then its log may reach beyond
-  // the snapshot.
+  // Isolates a node until the entries that it needs are compacted, or until a timeout. If it leads a Raft group, it
+  // keeps appending for a while, so its log can extend beyond the snapshot.
   'kept away': (context) => {
     const { cluster } = context;
     const id = pickNode(context);
@@ -121,7 +124,8 @@ export const STORAGE_FAULTS = {
     return noCleanup;
   },
 
-  // The state store gets as far ahead of the log as it can, in a term that the log does not have yet. Then the power may fail.
+  // Lets the state store get as far ahead of the log as possible, into a term that the log has not persisted yet. The
+  // power can then fail.
   'leader change beside a slow log': (context) => {
     const { cluster, dice, after } = context;
     const id = pickNode(context);
@@ -160,7 +164,7 @@ export const STORAGE_FAULTS = {
     return noCleanup;
   },
 
-  // Not the last segment with a batch, because nothing would show that it was there.
+  // Never delete the last segment that contains data, because the node could not detect that loss.
   'segment lost': (context) =>
     crashAndDelete(context, (id) => {
       const paths = usedSegments(context.cluster, id).slice(0, -1);
@@ -171,7 +175,8 @@ export const STORAGE_FAULTS = {
 
   'base lost': (context) => crashAndDelete(context, (id) => `/${id}/base`),
 
-  // An older copy of the folder is put back. The node can find that out only because all others have met a later start of it.
+  // Rolls the data directory back to an older copy. The node can detect that only because all other members have
+  // recorded a later boot ID for it.
   'older copy put back': ({ cluster, dice, config: { corruptibleNode }, after }) => {
     if (!cluster.isUp(corruptibleNode)) return noCleanup;
     cluster.kill(corruptibleNode);
@@ -180,7 +185,7 @@ export const STORAGE_FAULTS = {
     const copiedBootId = lastBootId();
     cluster.start(corruptibleNode);
     after(dice.between(500, 8000), () => {
-      // If the node died before it recorded its new start, the copy is not older, and the node has nothing to detect.
+      // If the node died before it recorded its new boot ID, the copy is not older, and the node has nothing to detect.
       if (lastBootId() === copiedBootId || !isBootKnownToAll(cluster, corruptibleNode)) return;
       cluster.kill(corruptibleNode);
       cluster.note(`${corruptibleNode} has its data directory rolled back`);
@@ -206,7 +211,7 @@ export const STORAGE_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
-/** True when all members have recorded the present start of a node. */
+/** True if all other members have recorded the node's current boot ID. */
 function isBootKnownToAll(cluster: SimulatedCluster, id: string): boolean {
   const bootId = cluster.machine(id).identity()?.starts.at(-1);
   const isMember = (other: string) => ['member', 'leaving'].includes(cluster.map?.member(other)?.state ?? '');
@@ -218,7 +223,7 @@ function isBootKnownToAll(cluster: SimulatedCluster, id: string): boolean {
   );
 }
 
-/** Transfers leadership to a node other than `not`, if there is one. */
+/** Transfers leadership to a random node other than `excluded`, if there is one. */
 function transferLeadership({ cluster, dice }: FaultContext, group: string, leader: string, excluded: string): void {
   const others = cluster.ids.filter((id) => id !== leader && id !== excluded);
   const successor = others[dice.below(Math.max(1, others.length))];
@@ -226,7 +231,7 @@ function transferLeadership({ cluster, dice }: FaultContext, group: string, lead
     cluster.replica(leader, group)?.raft.transferLeadership(successor, cluster.machine(leader).now);
 }
 
-/** Stops the frail node, and removes the file or folder that `what` names. */
+/** Crashes the corruptible node, and deletes the file or directory that `choosePath` returns. */
 function crashAndDelete(
   { cluster, config: { corruptibleNode }, dice }: FaultContext,
   choosePath: (id: string) => string | undefined,
@@ -242,7 +247,7 @@ function crashAndDelete(
   return () => cluster.start(corruptibleNode);
 }
 
-/** Segments with at least one batch, oldest first. */
+/** Returns the log segments that contain at least one write batch, oldest first. */
 function usedSegments(cluster: SimulatedCluster, id: string): string[] {
   const disk = cluster.disk(id);
   const isUsed = (path: string) =>
@@ -253,7 +258,7 @@ function usedSegments(cluster: SimulatedCluster, id: string): string[] {
   return cluster.machine(id).segments().filter(isUsed);
 }
 
-/** Lets a leader without connection write entries that nobody will commit. */
+/** Makes an isolated leader append entries that will never be committed. */
 function appendUncommitted({ cluster, config }: FaultContext, id: string, group: string): void {
   const replica = cluster.replica(id, group);
   if (!replica?.raft.isLeader) return;
@@ -263,7 +268,7 @@ function appendUncommitted({ cluster, config }: FaultContext, id: string, group:
     replica.propose(toProposal(encodeTickEntry()), null);
 }
 
-/** Calls `act` as soon as a condition holds, or `never` when it has not held for long. */
+/** Calls `action` as soon as `condition` holds, or `onTimeout` after `POLLS_MAX` checks. */
 function pollUntil(
   { after }: FaultContext,
   condition: () => boolean,

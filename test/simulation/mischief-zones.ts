@@ -1,23 +1,28 @@
-/** Zones that fail as a whole, nodes that move to another zone, and changes of the replication factor. */
+/** Zone faults: a whole zone fails, a node moves to another zone, or the replication factor changes. */
 import type { FaultName } from './mischief.js';
 import { blockLinks, type FaultContext, type FaultInjector, linksBetween, noCleanup, pickNode } from './stage.js';
 import type { Dice, SeedConfig } from './swarm.js';
 
-/** The share of seeds with zones, among those whose members change. */
+/** Share of the seeds with membership changes that also have zones. */
 const ZONE_SEED_SHARE = 0.3;
-/** Faults of this file for each other fault. */
+/** Number of zone faults added per existing fault in a seed's fault list. */
 const ZONE_FAULT_RATIO = 0.3;
-/** Even, uneven, fewer than the replicas, and with nodes that have none. Node `n<i>` is in zone `i - 1`, cyclically. */
+/**
+ * Zone layouts: even, uneven, fewer zones than replicas, and some nodes without a zone. Node `n<i>` gets the zone at
+ * index `i - 1`, cyclically.
+ */
 const ZONE_LAYOUTS: readonly [string[], ...string[][]] = [
   ['a', 'b', 'c'],
   ['a', 'b', 'c', 'a', 'a'],
   ['a', 'b'],
   ['a', 'a', '', 'b'],
 ];
-/** No seed has more nodes. */
+/** Maximum number of nodes in any seed. */
 const NODES_MAX = 9;
 
-/** Seeds in failed-seeds.ts that found their bug before seeds had zones. With zones they would no longer replay it. */
+/**
+ * Seeds in `FAILED_SEEDS` that found their bug before zones were added. With zones they would no longer reproduce it.
+ */
 const SEEDS_BEFORE_ZONES: ReadonlySet<number> = new Set([
   1101, 1661, 3121, 3785, 17_562, 60_018, 401_307, 402_543, 403_116, 910_069,
 ]);
@@ -53,7 +58,10 @@ export const ZONE_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
-/** Draws whether a seed has zones. A frail node is excluded: other faults rely on knowing which groups depend on it. */
+/**
+ * Randomly adds zones and zone faults to a seed. Skips seeds with a corruptible node, because other faults must know
+ * which Raft groups depend on that node.
+ */
 export function drawZones(seed: number, dice: Dice, config: SeedConfig): SeedConfig {
   if (SEEDS_BEFORE_ZONES.has(seed)) return config;
   if (config.newcomers === 0 || config.corruptibleNode !== '' || !dice.happens(ZONE_SEED_SHARE)) return config;
@@ -64,7 +72,7 @@ export function drawZones(seed: number, dice: Dice, config: SeedConfig): SeedCon
   return { ...config, zones: Object.fromEntries(zones), faults: [...config.faults, ...zoneFaults] };
 }
 
-/** The nodes in the zone of a random node. */
+/** Returns all nodes in the zone of a random node. */
 function pickZone(context: FaultContext): string[] {
   const { ids, zones } = context.cluster;
   const picked = pickNode(context);

@@ -1,4 +1,6 @@
-/** All faults of a simulated cluster by name: how each begins and how it ends. */
+/**
+ * The registry of all faults of a simulated cluster. Their names are stored in the run history, and so must not change.
+ */
 
 import type { SimulatedCluster } from './cluster.js';
 import type { DiskOperation } from './faults.js';
@@ -20,12 +22,12 @@ import {
   pickNodePair,
 } from './stage.js';
 
-/** Interval between checks whether a leader that was cut off has a successor, ms. */
+/** Interval between checks of whether an isolated leader has a successor, in ms. */
 const SUCCESSOR_POLL_MS = 20;
-/** The last bytes that were written to a file, roughly. */
+/** Number of bytes at the end of a file's data that count as recently written. */
 const RECENT_BYTES = 1024;
 
-/** Calls that fail, or during which a node ends. A call that is named twice is drawn twice as often. */
+/** Disk operations that can fail or be interrupted by a crash. A repeated entry is chosen twice as often. */
 const FAULTY_OPERATIONS: readonly [DiskOperation, ...DiskOperation[]] = [
   'sync',
   'sync',
@@ -49,7 +51,7 @@ const BASE_FAULTS = {
     return () => context.cluster.start(id);
   },
 
-  // Several times, sometimes while the node recovers from the last time.
+  // Crashes the node up to four times, sometimes while it is recovering from the previous crash.
   'end in the middle of a call to the disk': (context) => {
     const { cluster, dice } = context;
     const id = pickNode(context);
@@ -114,13 +116,14 @@ const BASE_FAULTS = {
     return blockLinks(context.cluster, linksBetween(id, others));
   },
 
-  // The others know at once, and elect a new leader. The old one learns nothing until it notices their silence.
+  // The followers see their connections reset and elect a new leader. The old leader notices only when its timeout
+  // expires.
   'leader cut off unawares': (context) => {
     const [leader] = pickLeader(context);
     return leader === '' ? noCleanup : isolateLeaderSilently(context.cluster, leader);
   },
 
-  // The old leader hears nodes that follow the new one, but not the new leader itself.
+  // The old leader regains contact with the new leader's followers, but not with the new leader.
   'leader back behind its successor': (context) => {
     const { cluster, after } = context;
     const [leader, group] = pickLeader(context);
@@ -156,7 +159,8 @@ const BASE_FAULTS = {
     return blockLinks(context.cluster, [[a, [b]]]);
   },
 
-  // For about as long as its session lasts, and in one direction longer than in the other. The last request may be answered late.
+  // Isolates a client for about its session TTL, longer in one direction than in the other. The response to its last
+  // request can arrive late.
   'client alone': (context) => {
     const { cluster, dice, config, after } = context;
     const { ids } = cluster;
@@ -208,7 +212,7 @@ const BASE_FAULTS = {
     const process = context.cluster.processOf(name);
     context.cluster.note(`${name} is paused`);
     process.pause();
-    // Some clients are paused for longer than their sessions last.
+    // Some clients are paused for longer than their session TTL.
     const { time } = context.cluster;
     time.schedule(context.dice.between(100, 3 * context.config.ttl_ms), () => process.resume(), null);
     return noCleanup;
@@ -247,7 +251,7 @@ const BASE_FAULTS = {
     if (first === undefined) return noCleanup;
     const path = dice.pick([first, ...others]);
     const bytes = disk.contents(path);
-    // Large parts of a file are zeros, and the bytes that were written last matter most.
+    // Large parts of a file are zeros, so favour the most recently written bytes, which matter most.
     const end = bytes.findLastIndex((byte) => byte !== 0);
     const from = dice.happens(0.5) ? 0 : Math.max(0, end - RECENT_BYTES);
     const to = dice.happens(0.5) ? bytes.length : end + 1;
@@ -273,7 +277,7 @@ const BASE_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
-/** All faults. Those that damage a disk happen only to the frail node of the seed. */
+/** All faults by name. Those that corrupt a disk affect only the seed's corruptible node. */
 export const CLUSTER_FAULTS = {
   ...BASE_FAULTS,
   ...STORAGE_FAULTS,
@@ -286,10 +290,9 @@ export const CLUSTER_FAULTS = {
   ...ZONE_FAULTS,
 };
 
-/** The name of a kind of mischief. */
 export type FaultName = keyof typeof CLUSTER_FAULTS;
 
-/** Faults that damage the data on a disk: the next start has to repair it. */
+/** Faults that corrupt or delete stored data, which the node must repair at its next start. */
 export const CORRUPTING_FAULTS: ReadonlySet<string> = new Set<FaultName>([
   'bit rot',
   'mislaid write',
@@ -302,16 +305,19 @@ export const CORRUPTING_FAULTS: ReadonlySet<string> = new Set<FaultName>([
   'power cut during repair',
 ]);
 
-/** Faults that every seed draws from. */
+/** Names of the base faults, from which every seed draws. */
 export const BASE_FAULT_NAMES = Object.keys(BASE_FAULTS) as FaultName[];
 
-/** Faults that were added later: a seed draws them last. */
+/**
+ * Names of the faults that were added after the base faults. A seed draws them last, so its earlier draws are
+ * unchanged.
+ */
 export const ADDED_FAULT_NAMES: ReadonlySet<FaultName> = new Set([
   ...Object.keys(STORAGE_FAULTS),
   ...Object.keys(CLIENT_FAULTS),
 ] as FaultName[]);
 
-// A segment starts with a header of one sector, and is filled with zeros.
+// A log segment starts with a header of one sector, and is initially filled with zeros.
 function hasBatches(segment: Buffer): boolean {
   return segment.subarray(512, 1024).some((byte) => byte !== 0);
 }

@@ -1,14 +1,14 @@
-/** Begins the faults of a seed at random times and ends each again. Knows what a cluster cannot be expected to survive. */
+/** Starts and ends a seed's faults at random times, and restarts nodes that exit unless they cannot safely return. */
 import { CLUSTER_FAULTS } from './mischief.js';
 import { Operator } from './operator.js';
 import { type FaultContext, noCleanup } from './stage.js';
 
-/** Duration of a fault, ms. Most are short. */
+/** Range of the duration of a fault, in ms. Most faults are short. */
 const FAULT_DURATION_MS_MIN = 20;
 const FAULT_DURATION_MS_MAX = 8000;
-/** A node that has ended by itself is started again within this, ms. */
+/** Maximum delay before a node that exited with an error is restarted, in ms. */
 const RESTART_DELAY_MS_MAX = 2000;
-/** Successful syncs after a misdirected write before a gap in the log shows it. */
+/** Number of successful syncs after a misdirected write until a gap in the log makes it detectable. */
 const SYNCS_UNTIL_DETECTABLE = 2;
 
 export class Nemesis {
@@ -35,12 +35,14 @@ export class Nemesis {
     if (this.#context.config.faults.length > 0) this.#scheduleNextFault();
   }
 
-  /** From now on no fault begins or ends. */
+  /** Freezes the current faults: none starts or ends after this call. */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Ends all faults of a node, unless it is lost for good. If the node is still going down, it comes back. */
+  /**
+   * Ends all faults of a node and starts it, unless it is permanently lost. If the node exits later, it is restarted.
+   */
   heal(id: string): void {
     const { cluster } = this.#context;
     this.#healedNodes.add(id);
@@ -71,12 +73,13 @@ export class Nemesis {
     });
   }
 
-  // A node that finds damage repairs it at its next start, except when its identity is lost. And if a write was misdirected just before the end, nothing shows
-  // that: the disk has lost what it had confirmed, so the node must not come back.
+  // Restarts a node that has exited, so that it can repair any corruption. The node is retired instead if its identity
+  // file is lost, or if a misdirected write is still undetectable, because its disk has then silently lost acknowledged
+  // data.
   #onNodeExit(id: string, error: Error | null): void {
     const { cluster, dice } = this.#context;
     const { path = '', code = '' } = (error as { path?: string; code?: string } | null) ?? {};
-    // A node that was removed, or that has the name of another one, has nothing to come back to.
+    // Do not restart a node that was removed from the cluster, or that uses another member's name.
     if (code === 'REMOVED' || code === 'NAME_TAKEN') return;
     const isIdentityLost = path.includes('/identity');
     if (isIdentityLost || cluster.disk(id).faults.syncsSinceMisdirect < SYNCS_UNTIL_DETECTABLE) cluster.retire(id);

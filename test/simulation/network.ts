@@ -1,12 +1,9 @@
-/**
- * A simulated network: which process listens where, which ones can reach each other, and the faults of what they send (the connections themselves are in
- * connection.ts).
- */
+/** A simulated network: listening addresses, reachability between processes, delays and frame faults. */
 import type { Listener, Network, Random, Socket, SocketHandlers, TlsConnectOptions } from '../../protocol/env.js';
 import { Connection } from './connection.js';
 import type { SimulatedProcess, SimulatedTime } from './time.js';
 
-/** A connect without an answer is tried again after this, then after twice as long, and so on, ms. */
+/** Delay before an unanswered connection attempt is retried, in ms. It doubles with each retry. */
 const SYN_RETRY_MS = 1000;
 
 interface ListeningProcess {
@@ -14,7 +11,7 @@ interface ListeningProcess {
   readonly accept: (socket: Socket) => SocketHandlers;
 }
 
-/** Faults of frames between members: the probability of each, from 0 to 1. */
+/** Probabilities, from 0 to 1, that a frame between members is lost, duplicated or reordered. */
 export interface FrameFaults {
   readonly lose: number;
   readonly duplicate: number;
@@ -22,34 +19,37 @@ export interface FrameFaults {
 }
 
 export class SimulatedNetwork {
-  /** One-way delay of a segment: from `min` to `min + spread`, ms. */
+  /** One-way delay of a packet, from `min` to `min + spread`, in ms. */
   delay_ms = { min: 0.1, spread: 0.4 };
-  /** How often written bytes arrive in two pieces, from 0 to 1. */
+  /** Probability that a write arrives in two pieces. */
   splitProbability = 0;
   /**
-   * Faults of frames on connections between `members`, except for the first frame in each direction: nodes must not rely on more than datagrams would promise.
-   * All other connections deliver everything in order, like TCP, and so do these when it is null.
+   * Faults of frames between `members`, except the first frame in each direction. Nodes must not rely on more than
+   * datagram guarantees. If null, and on all other connections, delivery is reliable and ordered, like TCP.
    */
   frameFaults: FrameFaults | null = null;
   readonly members = new Set<string>();
-  /** If true, nodes require a login of each connection made `asNobody`. All others count as having a certificate. */
+  /**
+   * If true, nodes require a login on each connection that is opened with `asNobody`. All other connections count as
+   * having a certificate.
+   */
   hasCertificates = false;
-  /** Called for every frame between members when it is sent. */
+  /** Called whenever a frame is sent between members. */
   tap: ((from: string, to: string, body: Buffer) => void) | null = null;
-  /** Called for every frame between members with the time until it arrives, ms; null when it does not. */
+  /** Called for every frame between members with its delay in ms, or with null if it is lost or blocked. */
   onFrameInFlight: ((from: string, to: string, body: Buffer, ms: number | null) => void) | null = null;
-  /** Called for each fault that happens. */
+  /** Called with the fault's name whenever a network fault occurs. */
   onFault: (fault: string) => void = () => {};
   readonly time: SimulatedTime;
   readonly random: Random;
   readonly #listeners = new Map<string, ListeningProcess>();
-  /** The machine of each address: the first one that listened there. */
+  /** The name of the machine that last listened on each address. */
   readonly #machineByAddress = new Map<string, string>();
   readonly #connections = new Set<Connection>();
   readonly #blocked = new Set<string>();
-  /** For each direction, the bytes that pass in a millisecond. */
+  /** Bandwidth limit of each throttled direction, in bytes per ms. */
   readonly #bandwidthLimits = new Map<string, number>();
-  /** Processes whose machines have no power. */
+  /** Names of the processes whose machines have no power. */
   readonly #poweredOff = new Set<string>();
   #nextPort = 50_000;
 
@@ -58,7 +58,7 @@ export class SimulatedNetwork {
     this.random = random;
   }
 
-  /** The network for one process. */
+  /** Returns the network interface for one process. */
   forProcess(process: SimulatedProcess): Network {
     return {
       connect: (address, handlers, meeting) => this.#connect(process, address, handlers, meeting),
@@ -66,25 +66,25 @@ export class SimulatedNetwork {
     };
   }
 
-  /** From now on nothing from `from` reaches `to`. Connections stay open, and what is sent waits. */
+  /** Blocks all traffic from `from` to `to`. Connections stay open, and the data waits until the block is lifted. */
   block(from: string, to: string): void {
     this.#blocked.add(directionKey(from, to));
   }
 
-  /** What `from` sends reaches `to` again, beginning with what has waited. */
+  /** Unblocks traffic from `from` to `to`, and delivers the data that has waited. */
   unblock(from: string, to: string): void {
     this.#blocked.delete(directionKey(from, to));
     for (const connection of this.#connections) if (connection.connects(from, to)) connection.deliverPending();
   }
 
-  /** Removes all blocks and speed limits. */
+  /** Removes all blocks and bandwidth limits. */
   heal(): void {
     this.#blocked.clear();
     this.#bandwidthLimits.clear();
     for (const connection of this.#connections) connection.deliverPending();
   }
 
-  /** True when there are no blocks and no speed limits. */
+  /** True if no link is blocked or throttled. */
   get isUnimpaired(): boolean {
     return (
       this.#blocked.size === 0 && [...this.#bandwidthLimits.values()].every((rate) => rate === Number.POSITIVE_INFINITY)
@@ -95,49 +95,49 @@ export class SimulatedNetwork {
     return this.#blocked.size > 0 && this.#blocked.has(directionKey(from, to));
   }
 
-  /** Limits the speed from `from` to `to`; Infinity removes the limit. */
+  /** Limits the bandwidth from `from` to `to`. Infinity removes the limit. */
   throttle(from: string, to: string, bytes_per_ms: number): void {
     this.#bandwidthLimits.set(directionKey(from, to), bytes_per_ms);
   }
 
-  /** The time that these bytes take besides their delay, ms. */
+  /** Returns the time that a bandwidth limit adds to the delay of `bytes`, in ms. */
   transmissionDelay(from: string, to: string, bytes: number): number {
     if (this.#bandwidthLimits.size === 0) return 0;
     return bytes / (this.#bandwidthLimits.get(directionKey(from, to)) ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Breaks every connection between two processes. */
+  /** Resets every connection between two processes. */
   reset(a: string, b: string): void {
     for (const connection of [...this.#connections]) if (connection.connects(a, b)) connection.reset();
   }
 
-  /** Nothing passes any more on the connections that exist between two processes. New connections work. */
+  /** Silently drops all traffic on the existing connections between two processes. New connections work. */
   blackhole(a: string, b: string): void {
     for (const connection of this.#connections) if (connection.connects(a, b)) connection.isBlackholed = true;
   }
 
-  /** Breaks every connection between two processes as `a` sees it. `b` does not notice as long as messages from `a` are blocked. */
+  /** Resets every connection between two processes at `a`. `b` does not notice while traffic from `a` is blocked. */
   resetOneSide(a: string, b: string): void {
     for (const connection of [...this.#connections]) if (connection.connects(a, b)) connection.drop(a);
   }
 
-  /** Breaks every connection between two processes in the middle of a transfer: the present one, or else the next. */
+  /** Resets every connection between two processes in the middle of its current or next transfer. */
   resetMidTransfer(a: string, b: string): void {
     for (const connection of [...this.#connections]) if (connection.connects(a, b)) connection.truncate();
   }
 
-  /** A process has ended: its port is free, and the other ends get a reset. */
+  /** Frees the ports of a process that has exited, and sends a reset to its peers. */
   onProcessExit(process: SimulatedProcess): void {
     this.#detachProcess(process, (connection) => connection.onProcessExit(process, true));
   }
 
-  /** A machine has lost its power: its port is silent, and the other ends are told nothing. */
+  /** Cuts the power of a process's machine: its ports stop responding, and its peers are not notified. */
   onPowerLoss(process: SimulatedProcess): void {
     this.#poweredOff.add(process.name);
     this.#detachProcess(process, (connection) => connection.onProcessExit(process, false));
   }
 
-  /** The machine has power again: it answers messages on unknown connections with a reset. */
+  /** Restores a machine's power. It then responds with a reset to packets on its old connections. */
   onPowerOn(name: string): void {
     if (!this.#poweredOff.delete(name)) return;
     for (const connection of [...this.#connections]) connection.onReboot(name);
@@ -151,7 +151,7 @@ export class SimulatedNetwork {
     return this.delay_ms.min + this.randomFraction() * this.delay_ms.spread;
   }
 
-  /** A random number from 0 to 1. */
+  /** Returns a random number from 0 to 1. */
   randomFraction(): number {
     return this.random.uint32() / 0x1_0000_0000;
   }
@@ -196,13 +196,12 @@ export class SimulatedNetwork {
     host.process.run(() => {
       if (acceptor.isClosed) return;
       acceptor.handlers = host.accept(acceptor);
-      // Bytes that were written before the connection was open may have arrived already.
+      // Deliver any bytes that arrived before the connection was accepted.
       initiator.deliver();
     });
     this.time.schedule(this.drawDelay(), () => initiator.emitOpen(), null);
   }
 
-  /** True while a process listens on that address. */
   isListening(address: string): boolean {
     return this.#listeners.has(address);
   }

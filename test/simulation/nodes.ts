@@ -1,4 +1,6 @@
-/** Real nodes in one simulated world, which is made from one seed: how they start and end, and what they report. */
+/**
+ * Runs real nodes in a simulated environment: starts, stops and crashes them, and checks the events that they report.
+ */
 
 import type { CacheSettings } from '../../node/cache/node-cache.js';
 import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
@@ -33,59 +35,61 @@ import { SimulatedEnvironment } from './world.js';
 export interface SimulationOptions {
   readonly ids?: readonly string[];
   readonly raft?: Partial<RaftSettings>;
-  /** For each node, the settings that differ. */
+  /** Overrides of the Raft settings, by node ID. */
   readonly raftByNode?: Readonly<Record<string, Partial<RaftSettings>>>;
-  /** Length of a log segment. */
+  /** Size of a write-ahead log segment. */
   readonly segment_bytes?: number;
   readonly budgets?: StorageBudgets;
-  /** Number of shards, and replicas of each. Default: 1 and 3. */
+  /** Number of shards (default: 1). `copies` is the replication factor (default: 3). */
   readonly shards?: number;
   readonly copies?: number;
   /** The zone of each node that has one. */
   readonly zones?: Readonly<Record<string, string>>;
-  /** A member that has been silent for this long is replaced, ms. Default: 5 min. */
+  /** Time after which an unresponsive member's replicas are moved to other nodes, in ms. Default: 5 min. */
   readonly replace_ms?: number;
   /** Interval between comparisons of each Raft group's replicas, ms. Default: 0 (only on demand). */
   readonly compare_ms?: number;
-  /** If true, the test injects bugs, so replicas can stop or differ. Otherwise that fails the test. Default: false. */
+  /** If true, the test injects bugs, so a stopped or diverged replica does not fail it. Default: false. */
   readonly injectsBugs?: boolean;
-  /** Rough duration of a call to a disk, ms. */
+  /** Approximate latency of a disk call, in ms. */
   readonly disk_ms?: number;
   /** Settings of the nodes' caches. Default: those of a real node. */
   readonly cache?: CacheSettings;
-  /** Settings for files. Default: those of a real node. */
+  /** Settings of the nodes' file storage. Default: those of a real node. */
   readonly files?: FileSettings;
   /** Lower limits for the state machines. Default: those of a real node. */
   readonly limits?: MachineLimits;
-  /** Returns the clock of a process that starts. Default: true time. */
+  /** Returns the clock for each new node or client process. Default: true time. */
   readonly clock?: () => ProcessClock;
-  /** Returns the error of a machine's wall clock, ms. Default: none. */
+  /** Returns the wall-clock error for each new machine, in ms. Default: no error. */
   readonly wrong_ms?: () => number;
 }
 
-/** Called when rows of a snapshot are sent. */
+/** Called when a node sends a snapshot chunk. */
 type SnapshotListener = (from: string, to: string, group: string) => void;
 
 export const CLUSTER_NAME = 'sim';
-/** The date at which every simulation begins, ms since 1970. */
+/** Wall-clock time at which every simulation starts, in ms since 1970. */
 const START_WALL_TIME = Date.UTC(2030, 0, 1);
-/** Default duration of a call to the disk, ms. */
+/** Default latency of a disk call, in ms. */
 const DISK_LATENCY_MS = 0.2;
-/** A stop that takes longer than this becomes a kill, as in concord-node. */
+/** Time after which a graceful shutdown becomes a kill, as in `concord-node`. */
 const SHUTDOWN_MS_MAX = 4500;
 
 /** The events by which a node reports a bug that it has contained. */
 const BUG_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
 
-/** The nodes of a cluster, and the faults that they meet. */
+/** The nodes of a simulated cluster, with methods to start them and to inject faults. */
 export class SimulatedNodes extends SimulatedEnvironment {
-  /** Full cluster names of all nodes that have reported to be members. */
+  /** The full cluster names that nodes have reported membership of. Each bootstrap produces a distinct name. */
   readonly clusterNames = new Set<string>();
-  /** `owner/backup`: sessions of caches whose nodes ended in such a way that nothing that they acknowledged may be lost. */
+  /**
+   * Pairs of cache session IDs, as `owner/backup`, whose nodes ended in a way that must not lose acknowledged writes.
+   */
   readonly losslessCachePairs = new Set<string>();
-  /** Called when the process of a node has ended: with an error when it ended by itself, with null when it was ended. */
+  /** Called when a node's process has ended, with its fatal error, or with null if it was killed or stopped. */
   onNodeExit: (id: string, error: Error | null) => void = () => {};
-  /** Called when a head and its rows have been written, so that they may survive a power cut. */
+  /** Called when a checkpoint's metadata and rows have been written, and so may survive a power failure. */
   onCheckpointWritten: (id: string, metadata: StoredMetadata, state: StoreContent) => void = () => {};
   /** The `zone` setting of each node. A change takes effect at the node's next start. */
   readonly zones: Map<string, string>;
@@ -122,17 +126,17 @@ export class SimulatedNodes extends SimulatedEnvironment {
     return [...this.machines.keys()];
   }
 
-  /** The true date, ms since 1970. */
+  /** The true wall-clock time, in ms since 1970. */
   get wallTime(): number {
     return this.wallTimeAt(this.time.now());
   }
 
-  /** The true date at a moment of simulated time. */
+  /** Returns the true wall-clock time at a given simulated time. */
   wallTimeAt(time: number): number {
     return this.#wallTimeSkips.reduce((date, { at, ms }) => (at <= time ? date + ms : date), START_WALL_TIME + time);
   }
 
-  /** Lets time pass on the calendar only, while no node is running. */
+  /** Advances wall-clock time without advancing simulated time. All nodes must be down. */
   skipWallTime(ms: number): void {
     const up = this.ids.filter((id) => this.isUp(id));
     if (up.length > 0) throw new Error(`cannot skip wall-clock time while ${up} are running`);
@@ -151,28 +155,28 @@ export class SimulatedNodes extends SimulatedEnvironment {
     }
   }
 
-  /** Starts a new node, which asks to join the cluster. It does so at every start until it is a member. */
+  /** Starts a new node that requests to join the cluster, and does so at every start until it is a member. */
   join(id: string): void {
     if (!this.machines.has(id)) this.#createMachine(id, true);
     this.start(id);
   }
 
-  /** Starts a node with a wrong list of members. */
+  /** Starts a node with the given initial members, which can differ from those of the other nodes. */
   startWithMembers(id: string, members: readonly string[]): void {
     this.#start(this.machine(id), members);
   }
 
-  /** kill -9: the page cache survives. */
+  /** Simulates `kill -9`: the page cache survives. */
   kill(id: string): void {
     this.#terminate(id, 'is killed');
   }
 
-  /** The power of one machine fails. */
+  /** Simulates a power failure of the node's machine. */
   cutPower(id: string): void {
     this.#terminate(id, 'loses power', true);
   }
 
-  /** Like SIGTERM: the node transfers its leaderships and ends. Then `done` is called. */
+  /** Shuts a node down gracefully, like SIGTERM: it transfers its leaderships and exits. Then calls `done`. */
   stop(id: string, done: () => void = () => {}): void {
     const { node, process } = this.machine(id);
     if (node === null || process === null) return;
@@ -196,12 +200,12 @@ export class SimulatedNodes extends SimulatedEnvironment {
     this.machine(id).process?.resume();
   }
 
-  /** Calls `action` when the next rows of a snapshot are sent. */
+  /** Calls `action` once, when the next snapshot chunk is sent. */
   onSnapshot(action: SnapshotListener): void {
     this.#snapshotListeners.push(action);
   }
 
-  /** A node ends and does not come back, because its disk cannot be trusted. */
+  /** Kills a node and prevents its restart, to simulate its permanent loss. */
   retire(id: string): void {
     if (this.#retired.has(id)) return;
     this.note(`${id} is permanently lost`);
@@ -214,10 +218,10 @@ export class SimulatedNodes extends SimulatedEnvironment {
     return this.#retired.has(id);
   }
 
-  /** Starts a node with the name of a lost one, but with an empty disk: the cluster has to refuse it. */
+  /** Starts a node with an empty disk under the name of a lost member. The cluster must reject it. */
   startImpostor(id: string): void {
     const machine = this.machine(id);
-    // What the lost node has acknowledged still counts: messages of it may be on their way.
+    // Keep the checker's record of the lost node's acknowledgements, because its messages may still be in flight.
     machine.replaceDisk(this.#createStorage(id));
     machine.isJoiner = true;
     machine.isImpostor = true;
@@ -225,7 +229,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     this.start(id);
   }
 
-  /** True when a committed entry has removed the member. */
+  /** True if a committed entry has removed the member. */
   isRemoved(id: string): boolean {
     return this.raftChecker.entries(COORDINATION_GROUP).some(({ entry }) => {
       const decoded = decodeEntry(entry);
@@ -233,7 +237,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     });
   }
 
-  /** Reports a broken promise: the next check of the cluster throws it. */
+  /** Records an invariant violation, which the cluster's next check throws. */
   fail(error: Error): void {
     this.failure ??= error;
   }
@@ -248,7 +252,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     return node;
   }
 
-  /** A node's replica of a group; undefined while the node is down. */
+  /** Returns a node's replica of a Raft group, or undefined while the node is down. */
   replica(id: string, group: string): Replica | undefined {
     return this.machine(id).node?.groups.replica(group);
   }
@@ -267,7 +271,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     return this.machine(id).disk;
   }
 
-  /** Replaces the disk of a node that is down by an empty one. */
+  /** Replaces the disk of a stopped node with an empty one. */
   replaceDisk(id: string): void {
     this.note(`${id} loses its disk`);
     this.machine(id).replaceDisk(this.#createStorage(id));
@@ -338,7 +342,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     else begin();
   }
 
-  /** Joins the cluster, as concord-node does with `--join`. This is the only part of a node that uses promises. */
+  /** Joins the cluster, as `concord-node --join` does. This is the only part of a node that uses promises. */
   #join(
     machine: SimulatedMachine,
     process: SimulatedProcess,
@@ -393,7 +397,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     } else if (eventName === 'damaged' || eventName === 'repaired' || eventName === 'snapshot installed') {
       this.note(`${id} ${eventName} ${Object.values(fields).join(' ')}`);
       this.count(eventName);
-      // From its next start on, the node is under repair.
+      // The node has detected the corruption or rollback, and repairs it at its next start.
       if (eventName === 'damaged') this.machine(id).isRolledBack = false;
     }
   }
@@ -402,7 +406,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
     const { id } = machine;
     const { code } = error as FileError;
     const isExpected = machine.recordExit(error);
-    // A member that is reading its log anew knows the other members, but not the former ones yet.
+    // A member that is replaying its log does not know the former members yet, and so returns UNKNOWN_MEMBER instead of
+    // REMOVED.
     const removed = (code === 'REMOVED' || code === 'UNKNOWN_MEMBER') && this.isRemoved(id);
     if (removed) this.count('removed node ended');
     if (!removed && !isExpected) this.fail(new InvariantViolation(`${id} exited unexpectedly: ${error.message}`));

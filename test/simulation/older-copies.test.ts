@@ -1,4 +1,7 @@
-/** An older copy of a data folder is put back. What its node has promised since then must not be lost. */
+/**
+ * Tests a node whose data directory is replaced by an older copy. Nothing that the node has acknowledged since may be
+ * lost.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -19,7 +22,7 @@ describe('a node restored from an older copy of its data directory', () => {
     restoreCopy = cluster.machine('n1').snapshot();
     cluster.start('n1');
     await load.waitForAcks(50);
-    // Starts every node that has ended again, as a supervisor does.
+    // Restart every node that exits with an error, as a supervisor would.
     cluster.onNodeExit = (id, error) => {
       if (error !== null) cluster.time.schedule(100, () => cluster.start(id), null);
     };
@@ -87,7 +90,7 @@ describe('a node restored from an older copy of its data directory', () => {
     await fiveNodes.advance(2000);
     fiveNodes.kill('n1');
     restoreOldData();
-    // n5 cannot save the start of n1 that it has met, so it still tells the one before.
+    // n5 cannot persist the new boot ID of n1, so it keeps reporting the previous one.
     fiveNodes.disk('n5').faults.slow({ operation: 'sync', path: 'identity', ms: 60_000 });
     fiveNodes.start('n1');
     await fiveNodes.until(() => (fiveNodes.faultCounts.get('repaired') ?? 0) > 0, STEP_TIMEOUT_MS);

@@ -1,16 +1,19 @@
-/** Simulates a member of an older release, as others see it: it sends only the features of that release, and refuses later entries and messages. */
+/**
+ * Makes a node look like an older release to its peers: it advertises only that release's features, and the simulator
+ * fails if a peer sends it a newer entry or message.
+ */
 import { decodeEntryBatch, ENTRIES_VERSION, forEachEntry } from '../../node/raft/run.js';
 import type { Network, Socket, SocketHandlers } from '../../protocol/env.js';
 import { FrameWriter } from '../../protocol/frame.js';
 import type { Message } from '../../protocol/messages.js';
 import { addMessage, decodeMessage } from '../../protocol/wire.js';
 
-/** Bytes of the length before each frame. */
+/** Size of the length prefix of each frame. */
 const PREFIX_BYTES = 4;
 
 /**
- * Messages between members that need a later version of entries than the first. Answers are not listed, because the simulated member runs the present release,
- * and sends questions that an older one would not.
+ * The entry format version that each peer message requires, if it is above 1. Responses are not listed, because the
+ * simulated member runs the current code and so sends requests that an older release would not.
  */
 const MESSAGE_VERSIONS: Readonly<Record<string, number>> = {
   room: 2,
@@ -28,7 +31,7 @@ const MESSAGE_VERSIONS: Readonly<Record<string, number>> = {
   addresses: 4,
 };
 
-/** The network of a member that understands entries up to that version, or that once ran such a release. */
+/** Wraps the network of a node that simulates, or once simulated, a release with the given entry format version. */
 export function asOlderRelease(network: Network, entriesVersion: number): Network {
   const wrapSocket = (socket: Socket): Socket => {
     const write = rewriteHandshake(
@@ -61,19 +64,22 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
   };
 }
 
-/** Features in the form of that release. The first release sends none. Names of starts tell the understood version only from version 3 on. */
+/**
+ * Converts an outgoing feature to the older release's format. The first release sends no features, and boot IDs include
+ * the format version only from version 3 on.
+ */
 function downgradeFeature(feature: string, entriesVersion: number): string[] {
   if (entriesVersion === 1) return [];
   const name = entriesVersion < 3 ? feature.replace(/^(start:.*)-\d+$/, '$1') : feature;
   return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }
 
-/** In the member's folder, all names of starts have the present form. */
+/** Converts an incoming boot ID to the current format, which the node's data directory uses. */
 function upgradeFeature(feature: string): string[] {
   return [feature.replace(/^met:\d+-[0-9a-f]+$/, `$&-${ENTRIES_VERSION}`)];
 }
 
-/** True for a message that such a member would refuse, together with its connection. */
+/** True if a release with the given entry format version would reject this message and close the connection. */
 export function isRejectedByOlderRelease(message: Message, entriesVersion: number): boolean {
   if (message.kind !== 'append') return (MESSAGE_VERSIONS[message.kind] ?? 1) > entriesVersion;
   return message.runs.some((bytes) => {
@@ -86,7 +92,10 @@ export function isRejectedByOlderRelease(message: Message, entriesVersion: numbe
   });
 }
 
-/** Passes on one direction of a connection, with changed features. The direction begins with a complete hello or welcome. */
+/**
+ * Wraps one direction of a connection, and rewrites the features in its first frame, which must be a complete hello or
+ * welcome.
+ */
 function rewriteHandshake<T>(
   mapFeature: (feature: string) => string[],
   forward: (data: Buffer) => T,

@@ -1,11 +1,11 @@
-/** The cluster of the simulator on the screen: what its nodes tell and send each other, forward and back. */
+/** Tests recording a simulated cluster for the TUI: node status and messages, replayed forwards and backwards. */
 import { expect } from 'chai';
 import { absenceOf } from '../../tui/session/selectors.js';
 import { SimulatedCluster } from './cluster.js';
 import { TuiRecorder } from './onlooker.js';
 import { waitForLeader } from './words.js';
 
-/** Three nodes that lose their leader, and get another one. */
+/** Runs three nodes through one failover. `attach` is called before they start. */
 async function runFailover(attach: (cluster: SimulatedCluster) => void): Promise<SimulatedCluster> {
   const cluster = new SimulatedCluster(4711);
   attach(cluster);
@@ -14,7 +14,7 @@ async function runFailover(attach: (cluster: SimulatedCluster) => void): Promise
   await cluster.advance(500);
   cluster.kill(first);
   await waitForLeader(cluster, 's0', first);
-  // The log is looked at once a second.
+  // The recorder polls the Raft log once per second.
   await cluster.advance(1500);
   return cluster;
 }

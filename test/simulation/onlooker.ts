@@ -1,4 +1,7 @@
-/** Watches a simulated cluster from outside, as a screen would watch a real one, and sees the messages besides. It changes nothing in it. */
+/**
+ * Records a simulated cluster for replay in the TUI, including the messages between nodes. Recording does not affect
+ * the run.
+ */
 
 import type { Node } from '../../node/node.js';
 import { StatusFeed, type StatusSink } from '../../node/observe/status.js';
@@ -17,14 +20,17 @@ import type { SimulatedCluster } from './cluster.js';
 import { runSeed, SeedFailure } from './scenario.js';
 import type { WorkloadName } from './swarm.js';
 
-/** Between two looks at the nodes, and two at the log, ms of simulated time. */
+/** Interval between samples of the nodes' status, in ms of simulated time. */
 const STATUS_INTERVAL_MS = 100;
 const LOG_INTERVAL_MS = 1000;
 const LOG_ROWS = 40;
-/** What clients ask, and what each node has of each group, is too much to be told of: the screen shows what follows from it. */
+/**
+ * Matches the trace lines about client calls and replica progress. They are too frequent for the event log, and the TUI
+ * shows their effects.
+ */
 const VERBOSE_TRACE_LINE = /^\S+ (?:\d|c |s\d+ )|^\w+ increments the counter with token/;
 
-/** Plays a seed, and returns what was to be seen. It opens at its beginning, or where a promise was broken. */
+/** Runs a seed and returns its recording, which opens at the start, or at the failure if an invariant was violated. */
 export async function recordSeed(seed: number, work?: WorkloadName): Promise<Recording> {
   const recorders: TuiRecorder[] = [];
   const attach = (cluster: SimulatedCluster) => void recorders.push(new TuiRecorder(cluster));
@@ -39,11 +45,11 @@ export async function recordSeed(seed: number, work?: WorkloadName): Promise<Rec
   return recorder.toRecording(`seed ${seed}`, violation);
 }
 
-/** One who looks on. */
+/** Collects the TUI events of a simulated cluster into a recording. */
 export class TuiRecorder {
   readonly #cluster: SimulatedCluster;
   readonly #events: TimedAction[] = [];
-  /** What each node that runs tells, as it would tell a client. */
+  /** The status feed of each running node, as a client would receive it. */
   readonly #feeds = new Map<string, { readonly node: Node; readonly feed: StatusFeed }>();
   #lastProcessesJson = '';
   #traceOffset = 0;
@@ -57,7 +63,10 @@ export class TuiRecorder {
       this.#record({ kind: 'message', from, to, text: describeMessage(decodeMessage(body)), ms });
   }
 
-  /** What was seen. `broken`: the promise that the seed has broken, where the recording opens; null when it kept all. */
+  /**
+   * Returns the recording. If `violation` describes a violated invariant, the recording opens at the end, and otherwise
+   * at the start.
+   */
   toRecording(title: string, violation: string | null = null): Recording {
     if (violation !== null) this.#record({ kind: 'event', event: createEvent('down', violation) });
     const recording = buildRecording(title, this.#events);
@@ -131,7 +140,7 @@ export class TuiRecorder {
     const watcher: StatusSink = {
       send: (message) => {
         if (message.kind !== 'status') return;
-        // As it is now: the node goes on with it.
+        // Clone the state, because the node keeps mutating it.
         const state = structuredClone(message.state) as NodeStateDelta;
         this.#record({ kind: 'observation', news: { kind: 'status', node: id, whole: message.whole, state } });
       },
@@ -141,7 +150,7 @@ export class TuiRecorder {
     return { feed };
   }
 
-  /** The log of the group that the screen shows while nobody chose another. */
+  /** Records the newest log entries of the Raft group that the TUI shows by default. */
   #sampleLog(): void {
     const cluster = this.#cluster;
     this.#logSampledAt = cluster.time.now();
@@ -158,7 +167,7 @@ export class TuiRecorder {
   }
 }
 
-/** A message between nodes in few words. */
+/** Returns a short description of a message between nodes. */
 function describeMessage(message: Message): string {
   switch (message.kind) {
     case 'append': {

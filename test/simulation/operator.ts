@@ -1,13 +1,13 @@
-/** The operator of a simulated cluster: asks nodes to leave or to join again, with some patience. */
+/** The operator of a simulated cluster, who sends membership and replication commands with a long timeout. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import type { SimulatedCluster } from './cluster.js';
 import { ALLOWED_ERRORS } from './fair.js';
 import { InvariantViolation } from './promise.js';
 
-/** Time-out for a connection and for a request, ms. */
+/** Timeout for connecting and for each request, in ms. */
 const OPERATOR_TIMEOUT_MS = 30_000;
-/** Further errors that are allowed, because they depend on the present members. */
+/** Error codes that an operator's request can return, including those that depend on the current membership. */
 const ALLOWED_OPERATOR_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, 'LAST_MEMBER', 'UNKNOWN_NODE']);
 
 export class Operator {
@@ -19,12 +19,15 @@ export class Operator {
     this.#cluster = cluster;
   }
 
-  /** True while it waits for an answer. */
+  /** True while a request of the operator is in flight. */
   get isBusy(): boolean {
     return this.#responseCount < this.#requestCount;
   }
 
-  /** Makes a request. Returns 'ok' or the code of the error. @throws BrokenPromise when that error is not allowed */
+  /**
+   * Sends a command from a new client. Returns 'ok' or the error code.
+   * @throws InvariantViolation for an unexpected error
+   */
   async request<N extends OperationName>(name: N, argument: ArgumentOf<N>): Promise<string> {
     const cluster = this.#cluster;
     const clientName = `operator ${++this.#requestCount}`;

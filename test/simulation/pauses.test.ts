@@ -1,4 +1,7 @@
-/** Nodes that pause, like a stopped process or a sleeping machine, and find everything that has arrived meanwhile when they go on. */
+/**
+ * Tests nodes that pause, like a stopped process or a suspended machine, and receive all buffered input when they
+ * resume.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';

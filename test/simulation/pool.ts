@@ -1,37 +1,40 @@
-/** Plays many seeds in several threads. Each thread takes the next seed when it has finished one. */
+/** Runs many seeds on a pool of worker threads. Each thread takes the next seed when it has finished one. */
 import { Worker } from 'node:worker_threads';
 import type { WorkloadName } from './swarm.js';
 
 /** The result of a seed, in a form that can be passed between threads. */
 export interface SeedOutcome {
   readonly seed: number;
-  /** True when too little happened to prove anything. */
+  /** True if the seed is inconclusive, because too few calls were made or succeeded. */
   readonly void: boolean;
-  /** Number of commands and reads, and of those that succeeded. */
+  /** Number of commands and reads that clients sent. `succeeded` counts those that succeeded. */
   readonly commands: number;
   readonly succeeded: number;
   readonly simulated_ms: number;
-  /** How often each fault was met. */
+  /** Number of occurrences of each fault. */
   readonly faults: ReadonlyMap<string, number>;
-  /** The broken promise, and what happened before; null when all were kept. */
+  /** The violated invariant and a report with the preceding trace, or null if the seed passed. */
   readonly broken: { readonly promise: string; readonly story: string } | null;
 }
 
 export interface SeedPoolOptions {
   readonly seeds: readonly number[];
-  /** What clients do; default: what the seeds choose. */
+  /** The workload for all seeds. Default: each seed chooses its own. */
   readonly work?: WorkloadName | undefined;
   /** Number of threads, at least 1. */
   readonly jobs: number;
-  /** Take no more seeds after a broken promise. */
+  /** If true, no more seeds are started after one has failed. */
   readonly stop?: boolean;
   readonly onOutcome: (outcome: SeedOutcome) => void;
 }
 
-/** Size of the young generation, MB: most objects of a simulated event are garbage right after it, and should not be copied before. */
+/**
+ * Size of a worker's young generation heap, in MB. Most objects of a simulated event become garbage right after it, and
+ * a large heap avoids copying them.
+ */
 const YOUNG_GENERATION_MB = 64;
 
-/** Resolves when all seeds were played, or after the first broken promise. @throws the error with which a thread has ended */
+/** Runs the seeds, or with `stop` only until the first failure. Rejects if a worker thread crashes. */
 export async function runSeeds({
   seeds,
   work: workerData,

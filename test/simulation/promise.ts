@@ -1,6 +1,5 @@
-/** The error that all checks throw. */
+/** The error that all checks of the simulator throw. */
 
-/** A promise that the cluster broke. */
 export class InvariantViolation extends Error {
   override readonly name = 'InvariantViolation';
 }

@@ -1,4 +1,6 @@
-/** Clients that use queues: pipelines of commands and reads, some of them given up or cut short. Every call is recorded. */
+/**
+ * Workload that pipelines queue commands and reads, cancels some of them, and checks that the history is linearizable.
+ */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { Cluster, OperationOptions } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -13,35 +15,35 @@ import type { CommittedEntry } from './shadow.js';
 import type { Dice, SeedConfig } from './swarm.js';
 import type { ClientWorkload } from './workload.js';
 
-/** The time-out of a call is between these two, ms. */
+/** Range of the random timeout of a call, in ms. */
 const TIMEOUT_MS_MIN = 300;
 const TIMEOUT_MS_MAX = 6000;
-/** Time-out of a patient call, ms: longer than any fault lasts, so the call has to succeed. */
+/** Timeout of a call that must succeed, in ms. It is longer than any fault lasts. */
 const LONG_TIMEOUT_MS = 400_000;
 
-/** Longest time until the sessions of lost clients have ended, ms: a new leader begins their TTLs anew. */
+/** Maximum time until the sessions of dead clients have expired, in ms. A new leader restarts their TTLs. */
 const SESSION_EXPIRY_MS_MAX = 60_000;
 const POLL_INTERVAL_MS = 100;
 
-/** How often a message goes to any queue, instead of one that gets messages all the time. */
+/** Probability that an enqueue can go to any queue, including the last one, which is otherwise left empty. */
 const ANY_QUEUE_SHARE = 0.05;
 
-/** Errors that are allowed when a call names a node: the node joined after this client started, or was removed. */
+/** Error code that is allowed if a call names a node that joined after the client started, or that was removed. */
 const ALLOWED_NODE_ERRORS: ReadonlySet<string> = new Set(['UNKNOWN_NODE']);
 
-/** A call and its settings. */
+/** The input and settings of one queue call. */
 interface QueueCall {
   readonly queue: string;
   readonly input: QueueInput;
   readonly timeout_ms: number;
   readonly mustSucceed: boolean;
-  /** The client gives up after this, ms; Infinity: never. */
+  /** Time after which the client cancels the call, in ms, or Infinity for never. */
   readonly cancelAfter_ms: number;
-  /** The node that is asked, or ''. */
+  /** The node to which the call is sent, or '' to let the client library choose. */
   readonly node: string;
 }
 
-/** The settings of a call when all is well. */
+/** Settings for a plain call: not cancelled, and not sent to a specific node. */
 const PLAIN_CALL = { mustSucceed: false, cancelAfter_ms: Number.POSITIVE_INFINITY, node: '' };
 
 export class QueueWorkload implements ClientWorkload {
@@ -51,9 +53,12 @@ export class QueueWorkload implements ClientWorkload {
   readonly #config: SeedConfig;
   readonly #dice: Dice;
   readonly #recorder = new HistoryRecorder<QueueInput, QueueOutput>();
-  /** For each message that a client got, the session in which it got it. The same client may get the same message again in its next session. */
+  /**
+   * The session in which each dequeued message was received. A client can receive the same message again in its next
+   * session.
+   */
   readonly #sessionByOutput = new Map<QueueOutput, number>();
-  /** Sessions that had ended by the index `#lookedAt` of `c`. */
+  /** Sessions that had expired up to index `#checkedIndex` of the coordination group. */
   readonly #expiredSessions = new Set<number>();
   #checkedIndex = 0;
   #bodyCount = 0;
@@ -85,7 +90,7 @@ export class QueueWorkload implements ClientWorkload {
   }
 
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
-    // Messages of lost clients come back when their sessions end.
+    // Unconfirmed deliveries of dead clients return to their queues when the sessions expire.
     const { time } = this.#cluster;
     for (const end = time.now() + SESSION_EXPIRY_MS_MAX; this.#unconfirmedCount > 0; ) {
       if (time.now() > end)
@@ -114,14 +119,14 @@ export class QueueWorkload implements ClientWorkload {
       const session = this.#sessionByOutput.get(output) ?? 0;
       return ended.has(session) ? { ...operation, output: { ...output, ended: true as const } } : operation;
     });
-    // These checks come first: the search would take long to find such obvious errors.
+    // Run the cheap checks first, because the linearizability search would take long to find such obvious errors.
     checkPipelineOrder(history);
     checkNothingLost(history);
     const { verdict, explanation } = checkLinearizable(redeliveringQueueModel, history);
     if (verdict !== 'ok') throw new InvariantViolation(`Linearizable: ${explanation}`);
   }
 
-  /** Number of messages that clients have, according to the leaders of the shards. */
+  /** Number of messages that are delivered but not yet confirmed, according to the shard leaders. */
   get #unconfirmedCount(): number {
     let count = 0;
     for (const group of this.#cluster.groups.slice(1))
@@ -142,7 +147,7 @@ export class QueueWorkload implements ClientWorkload {
     const handle = recorder.call(client.clientId, queue, input, time.now());
     const where = this.#config.queues.length > 1 ? ` ${queue}` : '';
     const description = `${input.op === 'enqueue' ? `enqueue ${input.body.replace(/\.+$/, '')}` : input.op}${where}`;
-    // A call that waits for a message may take its time-out in addition.
+    // A dequeue can take its wait time in addition to its timeout.
     const time_ms = input.op === 'dequeue' ? timeout_ms + (input.wait_ms ?? 0) : timeout_ms;
     return this.calls.call(
       client,
@@ -183,7 +188,7 @@ export class QueueWorkload implements ClientWorkload {
         const output = { id, body: String(decode(body)) };
         const session = client.session.id;
         this.#sessionByOutput.set(output, session);
-        // From the end of its session on, the message may belong to another client.
+        // Once the session has expired, the message can be delivered to another client.
         if (this.#hasExpired(session))
           throw new InvariantViolation(
             `${client.clientId} received message ${id} in session ${session}, which has expired`,
@@ -212,7 +217,8 @@ export class QueueWorkload implements ClientWorkload {
     return controller.signal;
   }
 
-  // Draws nothing when there is no choice. The last of several queues seldom gets messages: there, some clients wait until their sessions have ended.
+  // Uses no random number if there is only one queue. The last of several queues rarely gets messages, so that some
+  // clients wait on it until their sessions expire.
   #pickQueue(input?: QueueInput): string {
     const { queues } = this.#config;
     const [first, ...more] = queues;
@@ -224,7 +230,7 @@ export class QueueWorkload implements ClientWorkload {
   #drawCall(): Omit<QueueCall, 'queue'> {
     const dice = this.#dice;
     const roll = dice.fraction();
-    // Many of the clients that wait for a message have to be answered in the end, whatever happens meanwhile.
+    // Give many of the waiting dequeues a long timeout, so that they must complete despite all faults.
     const waits = roll >= 0.6 && roll < 0.7;
     const mustSucceed = dice.happens(waits ? 0.4 : 0.05);
     const timeout_ms = mustSucceed ? LONG_TIMEOUT_MS : Math.round(dice.between(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX));
@@ -245,7 +251,7 @@ export class QueueWorkload implements ClientWorkload {
   }
 }
 
-// A client's calls to one queue that do not wait are executed in order. Linearizability alone does not require that.
+// A client's non-waiting calls to one queue must execute in call order, which linearizability alone does not require.
 function checkPipelineOrder(history: readonly HistoryOperation<QueueInput, QueueOutput>[]): void {
   const last = new Map<string, number>();
   for (const { client, object, input, ...operation } of history) {
@@ -261,7 +267,7 @@ function checkPipelineOrder(history: readonly HistoryOperation<QueueInput, Queue
   }
 }
 
-/** Sessions that a committed entry has ended. */
+/** Returns the sessions that the committed entries have expired. */
 export function findExpiredSessions(entries: readonly CommittedEntry[]): ReadonlySet<number> {
   const ended = new Set<number>();
   for (const { entry } of entries) {
@@ -271,7 +277,7 @@ export function findExpiredSessions(entries: readonly CommittedEntry[]): Readonl
   return ended;
 }
 
-// All queues are drained, so every acknowledged message must have been received by a client that was told so.
+// All queues have been drained, so every acknowledged message must have been returned by a successful dequeue.
 function checkNothingLost(history: readonly HistoryOperation<QueueInput, QueueOutput>[]): void {
   const received = new Set<string>();
   for (const { object, input, ...operation } of history)

@@ -1,4 +1,7 @@
-/** Reads behave as if there were only one node: they are never older than what was acknowledged before, whichever node is asked and whichever leads. */
+/**
+ * Tests that reads are linearizable: they include every write acknowledged earlier, whichever node serves them and
+ * whichever leads.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -17,7 +20,7 @@ describe('linearizable reads', () => {
     await cluster.result(reader.queue().size());
   });
 
-  /** Reads at all nodes in turn, one read at a time for each node, and checks every answer, until `stop`. */
+  /** Runs one read loop per node and checks every response, until `stop` is called. */
   class ReadLoops {
     responseCount = 0;
     readonly failures: ConcordError[] = [];
@@ -121,7 +124,7 @@ describe('linearizable reads', () => {
 
   it('gets no response from a new leader until it has committed an entry of its own term', async () => {
     await makeLeader(cluster, 'n2', 'c');
-    // What the client was told is committed, but the others have not learned that when the leader dies.
+    // Enqueue until the leader has acknowledged an entry that neither follower knows to be committed.
     const hasUncommittedEntries = (id: string) => {
       const raft = cluster.replica(id, 's0')?.raft;
       return raft !== undefined && raft.commit < raft.log.last;

@@ -1,40 +1,41 @@
 /**
- * Checks cuts. A machine begins one cut after the other while it applies committed entries. The rows are written in such small pieces that the machine changes
- * meanwhile. Now and then, another machine is built from all rows that were written so far. It applies the entries since the last cut, and further ones until
- * the next such machine replaces it. At both ends it has to have the same state.
+ * Checks that a state machine can be rebuilt from its checkpoint views. While the machine applies committed entries, it
+ * writes one view after another, in slices so small that its state changes in between. Periodically, a second machine
+ * is built from the written rows. It applies all entries since the last view, and must match the original both when it
+ * is built and when the next one replaces it.
  */
 import type { CheckpointView } from '../../node/services/cut.js';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
 import { InvariantViolation } from './promise.js';
 
-/** Entries before the first comparison. Each further one comes after twice as many. */
+/** Number of entries before the first comparison. The entry count doubles between comparisons. */
 const FIRST_COMPARISON_ENTRIES = 16;
-/** Bytes of a cut that are written after each entry: a row or two. */
+/** Bytes of a checkpoint view that are written after each entry: one or two rows. */
 const SLICE_BYTES = 128;
-/** A value length that means a deleted row. */
+/** The value length that marks a deleted row. */
 const DELETED_ROW_LENGTH = 0xffffffff;
 
-/** Watches a machine while it applies entries. */
+/** Periodically rebuilds a state machine from its checkpoint rows, and compares the copy with the original. */
 export class RebuildChecker {
   readonly #machine: GroupMachine;
   readonly #createMachine: () => GroupMachine;
-  /** The rows that were written so far. Keys are in hex. */
+  /** The rows that were written so far, by key in hex. */
   readonly #store = new Map<string, Buffer>();
   #view: { readonly rows: CheckpointView; readonly time: number } | undefined;
-  /** Entries since the cut. */
+  /** The entries that were applied since the current checkpoint view was taken. */
   #entriesSinceView: { readonly entry: Buffer; readonly at: LogPosition }[] = [];
   #rebuilt: GroupMachine | undefined;
   #onApplied = 0;
   #nextComparisonAt = FIRST_COMPARISON_ENTRIES;
 
-  /** `make` returns a machine of the same kind with empty tables. */
+  /** `createMachine` returns a state machine of the same kind as `machine`, with empty tables. */
   constructor(machine: GroupMachine, createMachine: () => GroupMachine) {
     this.#machine = machine;
     this.#createMachine = createMachine;
   }
 
-  /** An entry has been applied. @throws BrokenPromise */
+  /** Writes the next slice of the checkpoint view after an entry has been applied. @throws InvariantViolation */
   onApplied(entry: Buffer, at: LogPosition): void {
     this.#onApplied++;
     this.#rebuilt?.applyEntry(entry, at);
@@ -45,7 +46,10 @@ export class RebuildChecker {
     this.#entriesSinceView = [];
   }
 
-  /** True when the whole cut was written. */
+  /**
+   * Writes one slice of the checkpoint view, and compares the machines if that is due. Returns true once the view is
+   * complete.
+   */
   #writeSlice({ rows, time }: { readonly rows: CheckpointView; readonly time: number }): boolean {
     const slice = rows.next(SLICE_BYTES);
     if (slice !== null) {

@@ -1,4 +1,4 @@
-/** One reachable node is enough: it relays a client to all others. */
+/** Tests that one reachable node is enough for a client, because that node proxies connections to all others. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { dial } from '../../protocol/connection.js';
@@ -46,7 +46,7 @@ describe('a client that cannot reach the leader', () => {
     expect(cluster.time.now() - startedAt, 'TCP would retry the connection only after a second').to.be.below(200);
   });
 
-  /** An address that belongs to no member, but leads to one. */
+  /** Opens a tunnel to a node and returns its address, which belongs to no member. */
   const openTunnel = (id: string) => {
     const address = '127.0.0.1:9000';
     const network = cluster.network.forProcess(cluster.time.createProcess('tunnel'));
@@ -101,7 +101,7 @@ describe('a client that cannot reach the leader', () => {
       cluster.kill(id);
       await cluster.result(client.queue().enqueue(Buffer.from(id), { timeout_ms: 30_000 }));
       cluster.start(id);
-      // Without this, the others would be enough as long as the node has no replica.
+      // Require the replica to exist. Otherwise the other nodes would count as converged without it.
       const isCaughtUp = (group: string) =>
         cluster.replica(id, group) !== undefined && cluster.convergedIndex(group) !== null;
       await cluster.until(() => cluster.groups.every(isCaughtUp), STEP_TIMEOUT_MS);

@@ -1,4 +1,6 @@
-/** A cluster that is updated node by node: everything that the first release knew goes on working, and new features begin once all nodes know them. */
+/**
+ * Tests a rolling upgrade: existing features keep working, and new features are enabled once all nodes support them.
+ */
 import { expect } from 'chai';
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -29,7 +31,7 @@ describe('a cluster with one member on the first release', () => {
     cluster.kill('n3');
     cluster.machine('n3').entriesVersion = ENTRIES_VERSION;
     cluster.start('n3');
-    // The others have learned from n3 what it understands, and have recorded its start.
+    // Wait until n1 and n2 have learned n3's supported version and recorded its boot ID.
     const hasMetN3 = (id: string) => cluster.machine(id).identity()?.met['n3'] !== undefined;
     await cluster.until(() => hasMetN3('n1') && hasMetN3('n2'), STEP_TIMEOUT_MS);
     await cluster.until(
@@ -89,10 +91,10 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     const latestBootId = () => cluster.machine('n3').identity()?.starts.at(-1);
     const hasMetN3 = (id: string) => cluster.machine(id).identity()?.met['n3'] === latestBootId();
     await cluster.until(() => latestBootId() !== undefined && hasMetN3('n1') && hasMetN3('n2'), STEP_TIMEOUT_MS);
-    // Changes of a file are durable soon after this.
+    // Wait for the identity files to become durable.
     await cluster.advance(100);
   };
-  /** Stops all nodes for hours, then starts the given ones. Returns the leader of the shard. */
+  /** Stops all nodes for eight hours, then starts the given nodes. Returns the leader of the shard. */
   const restartAfterDowntime = async (...ids: readonly string[]) => {
     for (const id of cluster.ids) cluster.cutPower(id);
     cluster.skipWallTime(8 * HOUR_MS);

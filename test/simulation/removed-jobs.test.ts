@@ -1,4 +1,4 @@
-/** Removed, purged and redriven jobs as workers and waiting callers see them, with the real library. */
+/** Tests how workers and waiting callers see removed, purged and redriven jobs, using the real client library. */
 import { expect } from 'chai';
 import type { Cluster, JobNews, Queue, Task } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';

@@ -1,4 +1,7 @@
-/** Repair: a node whose disk has lost some of its data refills from the others. Until that is complete, it has no vote, and says so. */
+/**
+ * Tests repair: a node whose disk has lost data resyncs from its peers. Until it is done, it does not vote and reports
+ * that it is repairing.
+ */
 import { basename } from 'node:path';
 import { expect } from 'chai';
 import type { LogLocation } from '../../node/storage/log.js';
@@ -14,7 +17,7 @@ import {
   waitForConvergence,
 } from './words.js';
 
-/** Bytes of a segment's header. */
+/** Size of a log segment's header. */
 const HEADER_BYTES = 512;
 
 describe('repair of a node with a corrupt disk', () => {
@@ -43,7 +46,7 @@ describe('repair of a node with a corrupt disk', () => {
   const faultCount = (kind: string) => cluster.faultCounts.get(kind) ?? 0;
   const repairingGroups = () => ['c', 's0'].filter((group) => cluster.replica('n3', group)?.raft.isRepairing);
 
-  /** Kinds of damage, each with a function that causes it. */
+  /** Kinds of corruption, each with a function that injects it on n3. */
   const CORRUPTIONS: Record<string, () => void> = {
     'a corrupt record in the middle of its log': () => flip(nonEmptySegments()[0] ?? '', 4000),
     'a corrupt last write batch': () =>
@@ -64,7 +67,7 @@ describe('repair of a node with a corrupt disk', () => {
     CORRUPTIONS[kind]?.();
   }
 
-  /** Starts the node, and again if it ends because it finds the damage. */
+  /** Starts n3, and restarts it if it exits on detecting the corruption. */
   function startWithRestarts(): void {
     cluster.onNodeExit = (id) => {
       if (id === 'n3') cluster.time.schedule(100, () => cluster.start(id), null);
@@ -98,7 +101,7 @@ describe('repair of a node with a corrupt disk', () => {
     });
 
   it('needs no repair if a checkpoint covers the missing log segment', async () => {
-    // The checkpoints of both groups replace the oldest segment once the next one has all entries behind them.
+    // The oldest segment is unnecessary once all entries after both groups' checkpoints are in later segments.
     const oldest = () => nonEmptySegments()[0] ?? '';
     const isCheckpointed = (group: string) => {
       const log = cluster.replica('n3', group)?.raft.log;
@@ -133,7 +136,7 @@ describe('repair of a node with a corrupt disk', () => {
   });
 
   it('finds the leader even if that node lost power after reporting its term', async () => {
-    // n1 opens the links, and believes that the one to n3 still works.
+    // n1 initiates the links, and does not notice that its link to n3 is dead.
     cluster.kill('n1');
     cluster.machine('n1').recordCorruption();
     cluster.machine('n1').erase('/n1/log');
@@ -171,7 +174,7 @@ describe('repair of a node with a corrupt disk', () => {
   });
 
   it('does not lose entries that only the corrupt node and one other node had acknowledged', async () => {
-    // n2 hears nothing, so acknowledged entries are on n1 and n3.
+    // n2 is partitioned, so acknowledged entries are only on n1 and n3.
     cluster.isolate('n2');
     await load.waitForAcks(50);
     cluster.kill('n1');

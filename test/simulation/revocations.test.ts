@@ -1,4 +1,4 @@
-/** A revocation that a node has applied stays in force when the node restarts from an older checkpoint. */
+/** Tests that a revocation which a node has applied stays in effect when the node restarts from an older checkpoint. */
 import { expect } from 'chai';
 import { hashSecret } from '../../protocol/secret.js';
 import { SimulatedCluster } from './cluster.js';

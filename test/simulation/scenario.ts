@@ -1,7 +1,8 @@
 /**
- * Plays one seed. Safety: clients are at work while everything goes wrong that the cluster has to survive, and all promises are checked after every event.
- * Liveness: the faults end for a random majority, which has to elect leaders, serve and agree. Then all faults end, nothing that clients did may be left in the
- * cluster, and the history of all clients has to be linearizable.
+ * Runs one seed in three phases.
+ * - Safety: clients work while faults are injected, and all invariants are checked after every event.
+ * - Liveness: a random majority is healed, and must elect leaders, serve requests and converge.
+ * - Recovery: all nodes are healed, the cluster is drained, and the client history must be linearizable.
  */
 import { FILE_SETTINGS, fileLimitsFor } from '../../node/files/settings.js';
 import { toProposal } from '../../node/replicas/replica.js';
@@ -50,30 +51,34 @@ import { RawClient, waitForLeader } from './words.js';
 import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload.js';
 
-/** Faults go on at least for FAULTY_MS_MIN, and until clients have made enough calls; but at most for FAULTY_MS_MAX. */
+/** Range of the duration of the fault phase, in ms. After the minimum, it ends once clients have made enough calls. */
 const FAULT_PHASE_MS_MIN = 30_000;
 const FAULT_PHASE_MS_MAX = 150_000;
-/** With fewer commands or successes than these, a seed proves nothing: it is void. */
+/** Minimum number of calls, and of successful calls, below which a seed is inconclusive. */
 const COMMANDS_MIN = 1000;
 const SUCCESSES_MIN = 300;
 /**
- * Within this time, ms, a healed majority has to elect leaders, then to serve, then to agree: a node that has missed everything may catch up in small appends.
+ * Time that a healed majority gets for each of electing leaders, serving and converging, in ms. It is long because a
+ * node that has missed everything may catch up in small appends.
  */
 const RECOVERY_MS_MAX = 120_000;
-/** Longest time until shards have moved and leaving members are gone, ms: two shards move at a time, and each replica is caught up first. */
+/**
+ * Maximum time for shards to move and leaving members to be removed, in ms. Only two shards move at a time, and each
+ * new replica must catch up first.
+ */
 const PLACEMENT_MS_MAX = 180_000;
-/** A leader without any answer may believe for this long that it leads, ms: twice the election timeout, by any clock. */
+/** Maximum time for an isolated leader to step down, in ms: twice the election timeout on the slowest clock. */
 const STEP_DOWN_MS_MAX = 2500;
-/** For this long, no new term may begin, ms: the leaders are alive and heard. */
+/** Period during which a healthy cluster must not start a new term, in ms. */
 const STABLE_TERM_MS = 5000;
 const OVERNIGHT_OUTAGE_MS = 8 * 3_600_000;
-/** One-way delay while all is well, ms: short enough for every election timeout that a seed may draw. */
+/** One-way network delay outside the fault phase, in ms. It is short enough for the election timeout of any seed. */
 const SHORT_DELAY = { min: 0.1, spread: 3 };
-/** Interval between checks whether clients have made enough calls, ms. */
+/** Interval between checks of whether clients have made enough calls, in ms. */
 const POLL_INTERVAL_MS = 500;
-/** Last lines of the trace that are reported with a broken promise. */
+/** Number of trailing trace lines that are reported with a failure. */
 const REPORTED_TRACE_LINES = 40;
-/** Each part of a seed has its own source of random numbers, so that the properties of a seed do not depend on the order of its events. */
+/** Salts that give each part of a seed's configuration its own random stream, independent of the order of events. */
 const CONFIG_SALT = 0x5eed;
 const QUEUES_SALT = 0x9ea5;
 const MEMBERSHIP_SALT = 0xc4a9;
@@ -86,7 +91,7 @@ const ZONES_SALT = 0x20e5;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_CONFIG_SALT = 0xfea75;
 
-/** The workloads of clients. */
+/** The class of each basic workload, by name. */
 const WORKLOADS = {
   queue: QueueWorkload,
   locks: LockWorkload,
@@ -102,26 +107,25 @@ const FEATURE_WORKLOADS = {
   backups: BackupWorkload,
 };
 
-/** The result of a run. */
+/** The result of a seed that violated no invariant. */
 export interface SeedResult {
   readonly seed: number;
-  /** True when clients made too few calls for the run to prove anything. */
+  /** True if clients made too few calls for the run to prove anything. */
   readonly isInconclusive: boolean;
-  /** Number of commands and reads, and of those that succeeded. */
+  /** Number of commands and reads that clients sent. `succeeded` counts those that succeeded. */
   readonly commands: number;
   readonly succeeded: number;
-  /** Simulated time, ms. */
   readonly simulated_ms: number;
   readonly events: number;
-  /** How often each fault was met. */
+  /** Number of occurrences of each fault. */
   readonly faults: ReadonlyMap<string, number>;
   readonly trace: readonly string[];
 }
 
-/** Thrown when a seed has broken a promise, or a node has met what it never should. */
+/** Thrown if a seed violates an invariant or hits an unexpected error. The message ends with the last trace lines. */
 export class SeedFailure extends Error {
   override readonly name = 'SeedFailure';
-  /** The promise, in one line. */
+  /** The first line of the message of the violated invariant. */
   readonly violation: string;
   readonly trace: readonly string[];
 
@@ -134,14 +138,14 @@ export class SeedFailure extends Error {
   }
 }
 
-/** The properties of a seed. `work`: what clients do, instead of what the seed would draw. */
+/** Generates the configuration of a seed. If `work` is given, it overrides the seed's own choice of workload. */
 export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfig {
   const dice = (salt: number) => new Dice(seededRandom(seed ^ salt));
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCaches(dice(CACHES_SALT)) };
   const workload = work ?? drawFeature(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
   const cacheFaults = workload === 'caches' && addCacheFaults(drawn);
-  // So short that unneeded chunks are removed while other files are being put.
+  // The shorter retention periods make garbage collection run while other files are being uploaded.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).pick([5000, 20_000, 3_600_000]) } };
   const withMembership = drawMembershipConfig(dice(MEMBERSHIP_SALT), { ...config, workload, ...cacheFaults, ...files });
   const withClocks = drawWallClocks(dice(CLOCKS_SALT), {
@@ -152,7 +156,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   return drawZones(seed, dice(ZONES_SALT), withFeatures);
 }
 
-/** Plays a seed to its end. `look` gets the cluster before anything has happened. @throws Broken */
+/** Runs a seed to its end. `onCreated` receives the cluster before any node has started. @throws SeedFailure */
 export async function runSeed(
   seed: number,
   work?: WorkloadName,
@@ -163,7 +167,8 @@ export async function runSeed(
   if (config.skew_ms !== undefined) cluster.machine(config.astray).clockError_ms = config.skew_ms;
   onCreated(cluster);
   const { stackTraceLimit } = Error;
-  // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which a seed must not.
+  // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which would make the
+  // run nondeterministic.
   if (config.workload === 'jobs' || config.workload === 'workers') Error.stackTraceLimit = 0;
   try {
     return await new SeedRun(seed, cluster, config).run();
@@ -232,7 +237,7 @@ class SeedRun {
     };
   }
 
-  /** True when clients have made enough calls. */
+  /** Runs the workload under faults. Returns true if clients made enough calls for a conclusive result. */
   async #runSafetyPhase(): Promise<boolean> {
     const cluster = this.#cluster;
     const runner = this.#runner;
@@ -250,14 +255,14 @@ class SeedRun {
       (!isConclusive() && time.now() < startedAt + FAULT_PHASE_MS_MAX)
     ) {
       await cluster.advance(POLL_INTERVAL_MS);
-      // Throws what clients have found to be broken.
+      // This getter throws any invariant violation that a client has detected.
       void runner.inFlightCount;
     }
     this.#nemesis.stop();
     return isConclusive();
   }
 
-  // The other nodes stay as they are: down, or cut off so that nobody hears them.
+  // Heals a minimal quorum. The other nodes stay down or are isolated.
   async #runLivenessPhase(): Promise<void> {
     const cluster = this.#cluster;
     const quorum = this.#drawQuorum();
@@ -292,8 +297,8 @@ class SeedRun {
     await this.#checkStableTerms(quorum);
   }
 
-  // The leaders are alive and reachable. But with member changes or several shards, a leader transfers its leadership
-  // when it leaves a group or leads more than its share.
+  // Checks that terms stop changing. With membership changes or several shards, this can take a while, because a leader
+  // transfers its leadership if it leaves a Raft group or leads more than its share.
   async #checkStableTerms(nodes: readonly string[]): Promise<void> {
     const cluster = this.#cluster;
     const { time } = cluster;
@@ -314,7 +319,7 @@ class SeedRun {
     cluster.heal();
     for (const id of cluster.ids) this.#nemesis.heal(id);
     await this.#removeLostMembers();
-    // A node whose disk has rotted may find out only now.
+    // A node may detect disk corruption only now and be retired, so recompute this list on every use.
     const survivingNodes = () => cluster.ids.filter((id) => !cluster.isRetired(id));
     await this.#checkConvergence(survivingNodes, 'converge');
     await this.#waitForPlacement();
@@ -326,7 +331,7 @@ class SeedRun {
       await checkIdleTimers(cluster);
     }
     await this.#checkConvergence(survivingNodes, 'converge');
-    // A node that was removed is down, and need not remove old log any more.
+    // A removed node is down, and so need not compact its log.
     const runningMachines = () =>
       survivingNodes()
         .filter((id) => cluster.isUp(id))
@@ -337,7 +342,10 @@ class SeedRun {
     await cluster.until(hasNoOrphanedRows, RECOVERY_MS_MAX, 'rows that belong to no checkpoint are dropped');
   }
 
-  /** Removes nodes that do not come back from the cluster: a node under repair waits until it hears them, or learns that they are gone. */
+  /**
+   * Removes permanently lost nodes from the cluster, because a node under repair waits for each member to respond or be
+   * removed.
+   */
   async #removeLostMembers(): Promise<void> {
     const cluster = this.#cluster;
     const operator = new Operator(cluster);
@@ -346,7 +354,10 @@ class SeedRun {
         await cluster.result(operator.request('member.leave', [id]));
   }
 
-  /** Stops all nodes for a night. Afterwards all clocks are there, so a group knows how long that was if a majority of its voters has right clocks. */
+  /**
+   * Cuts the power of all nodes for eight hours. All nodes then restart together, so a Raft group must know the length
+   * of the outage if a majority of its voters have accurate clocks.
+   */
   async #checkOvernightOutage(survivingNodes: () => readonly string[]): Promise<void> {
     const cluster = this.#cluster;
     const before = new Map(cluster.groups.map((group) => [group, cluster.raftChecker.committed(group)]));
@@ -372,7 +383,7 @@ class SeedRun {
     await this.#checkConvergence(survivingNodes, 'converge');
   }
 
-  /** Waits until all shards and members are where they should be. */
+  /** Waits until shard placement and membership have reached their target state. */
   async #waitForPlacement(): Promise<void> {
     const { zones, copies } = this.#config;
     const replicas = () => (zones === undefined ? copies : (this.#cluster.map?.replicas ?? copies));
@@ -381,7 +392,10 @@ class SeedRun {
     await this.#cluster.until(() => placementProblem() === '', PLACEMENT_MS_MAX, placementProblem);
   }
 
-  /** A client with a wrong hash puts a message into every shard except the right one. The replay of the shards shows whether one accepts it. */
+  /**
+   * Sends an enqueue to every shard except the queue's own, like a client with a wrong hash. The log replay later
+   * detects whether any shard accepted it.
+   */
   async #sendToWrongShards(): Promise<void> {
     const cluster = this.#cluster;
     const right = routeQueue(DEFAULT_QUEUE, this.#config.shards).group;
@@ -405,13 +419,13 @@ class SeedRun {
     for (const group of wrong) await sendCommand(group, session, 'queue.enqueue', [encode('lost')]);
   }
 
-  /** Segments that fit the budget, plus the one that is written to and the one that was made in advance. */
+  /** Returns the number of log segments that fit the budget, plus the active segment and the preallocated one. */
   #segmentsMax(): number {
     const { budgets, segment_bytes } = this.#config;
     return budgets.log_budget / segment_bytes + 2;
   }
 
-  /** Draws some of the nodes whose disks can be trusted: so few that no group could do without any of them. */
+  /** Returns a random minimal set of reliable nodes that contains a quorum of every Raft group. */
   #drawQuorum(): string[] {
     const cluster = this.#cluster;
     let remaining = cluster.ids.filter((id) => id !== this.#config.corruptibleNode && !cluster.isRetired(id));
@@ -425,8 +439,8 @@ class SeedRun {
   }
 
   /**
-   * Waits until the members of each group among `nodes` have a leader, and everything that is committed now. They need not have more, because clients are at
-   * work and a slow node may never have all of it.
+   * Waits until each Raft group has a leader among `nodes`, and those nodes have applied all entries committed so far.
+   * Later entries are not required, because a slow node may never keep up with the clients.
    */
   async #waitForLeaders(nodes: readonly string[]): Promise<void> {
     const cluster = this.#cluster;
@@ -445,7 +459,10 @@ class SeedRun {
     }
   }
 
-  /** Waits until the nodes have a leader in each group and have applied the same entries, and compares their states. @throws BrokenPromise */
+  /**
+   * Waits until the nodes have a leader and equal applied indexes in each Raft group, and then compares their states.
+   * @throws InvariantViolation
+   */
   async #checkConvergence(nodes: () => readonly string[], description: string): Promise<void> {
     const cluster = this.#cluster;
     for (const group of cluster.groups) {
@@ -454,7 +471,7 @@ class SeedRun {
         const replicas = members().map((id) => cluster.replica(id, group));
         const [first] = replicas;
         if (!replicas.some((replica) => replica?.raft.isEstablishedLeader)) return false;
-        // A replica that is still being restored knows nothing yet.
+        // A replica that is still being restored has no state to compare yet.
         return replicas.every(
           (replica) => replica !== undefined && !replica.suspended && replica.applied === first?.applied,
         );
@@ -463,7 +480,7 @@ class SeedRun {
       const fingerprints = new Map(members().map((id) => [id, this.#fingerprintOf(id, group)]));
       const corrupt = [...fingerprints.keys()].filter((id) => fingerprints.get(id) === null);
       if (corrupt.length > 0) {
-        // A row that nobody has read for long is damaged in their state stores: another start finds that.
+        // These nodes have a corrupt row that they have not read yet. A restart makes them detect it.
         for (const id of corrupt) cluster.kill(id);
         cluster.start(...corrupt);
         await this.#checkConvergence(nodes, description);
@@ -476,7 +493,7 @@ class SeedRun {
     }
   }
 
-  /** A hash of the group's state; null when rows of it have rotted. */
+  /** Returns the state hash of a node's replica, or null if the replica has corrupt rows. */
   #fingerprintOf(id: string, group: string): string | null {
     try {
       return this.#cluster.replica(id, group)?.machine.fingerprint() ?? '';
@@ -505,7 +522,7 @@ class SeedRun {
   }
 }
 
-/** The envelope of the first command of a session in a group. */
+/** Encodes the envelope of a session's first command in a Raft group. */
 function encodeFirstCommand(
   group: string,
   session: number,

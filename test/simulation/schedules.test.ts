@@ -1,4 +1,4 @@
-/** Cron schedules in a simulated cluster: many at once, across leader changes, and when clocks are set. */
+/** Tests cron schedules: many that are due together, leader changes, and clock jumps. */
 import { expect } from 'chai';
 import { QueueService } from '../../node/services/queues/queues.js';
 import type { Cluster, Queue } from '../../protocol/client/types.js';
@@ -13,7 +13,7 @@ import { expectFailure, startCluster, waitForLeader } from './words.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** Longer than the interval between two readings of a clock. */
+/** Longer than the interval between two readings of a node's clock. */
 const SETTLE_MS = 5500;
 
 describe('cron schedules', () => {
@@ -35,10 +35,10 @@ describe('cron schedules', () => {
   const setClocks = (clockError_ms: number, ids = cluster.ids) => {
     for (const id of ids) cluster.machine(id).clockError_ms = clockError_ms;
   };
-  /** The error with which a clock shows that many ms after the next midnight. */
+  /** Returns the clock error that makes a clock show `ms` after the next midnight. */
   const clockErrorFor = (ms: number) => DAY_MS - (cluster.wallTime % DAY_MS) + ms;
   const size = () => cluster.result(jobs.size());
-  /** Checks the whole log, and returns the number of runs. */
+  /** Checks the cron runs in the whole log and returns their number. */
   const checkRuns = () => {
     const check = new CronRunChecker('jobs');
     let before = 0;
@@ -128,7 +128,7 @@ describe('cron schedules', () => {
         await cluster.advance(dice.between(0, SETTLE_MS));
         if (!cluster.isUp(victim)) cluster.start(victim);
       }
-      // A small jump back pauses the schedules for up to a minute.
+      // A small backward jump pauses the schedules for up to a minute.
       await cluster.advance(90_000);
       const before = checkRuns();
       await cluster.advance(20_000);

@@ -1,4 +1,4 @@
-/** Seeds of the simulated cluster: real nodes, real clients, and all faults that they have to survive. */
+/** Runs simulator seeds: real nodes and real clients under all the faults that they must survive. */
 import { availableParallelism } from 'node:os';
 import { expect } from 'chai';
 import { FAILED_SEEDS } from './failed-seeds.js';
@@ -6,13 +6,16 @@ import { runSeeds, type SeedOutcome } from './pool.js';
 import { generateSeedConfig, runSeed } from './scenario.js';
 import { type FeatureName, WORKLOAD_NAMES, type WorkloadName } from './swarm.js';
 
-/** Time limit for all seeds, on a machine that is busy with other work. */
+/** Timeout for all seeds on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 900_000;
 
-/** A tenth of all seeds is void. Of a few seeds, this many may be void by chance. */
+/**
+ * Fewer than a tenth of all seeds may be inconclusive. A small set of seeds has this fixed limit instead, to allow for
+ * randomness.
+ */
 const SMALL_SET_INCONCLUSIVE_LIMIT = 4;
 
-/** A seed of each kind of work, on 3 or 4 nodes: those that take the least time. */
+/** The fastest seed of each workload, on 3 or 4 nodes. */
 const QUICK_SEEDS: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> = {
   queue: 12,
   locks: 10,
@@ -32,7 +35,7 @@ describe('simulator seeds', function () {
   describe('one seed per workload', () => {
     const { stackTraceLimit } = Error;
     before(() => {
-      // Errors are ordinary answers here, and there are thousands.
+      // Skip stack traces, because thousands of errors are ordinary responses here.
       Error.stackTraceLimit = 0;
     });
     after(() => {

@@ -1,4 +1,4 @@
-/** Checks the committed log of `c` entry by entry: how many permits of each semaphore are taken, and which commands wait for some. */
+/** Checks the permit counts and waiters of all semaphores after each committed entry of the coordination group. */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
@@ -19,14 +19,14 @@ type PermitKey = readonly [session: number, owner: number, name: string];
 
 const ACQUIRE = OPERATIONS['sem.acquire'].number;
 
-/** Watches a machine of `c` while it applies entries. */
+/** Checks the semaphore tables while the coordination group's log is replayed. */
 export class SemaphoreChecker {
   readonly #machine: GroupMachine;
   readonly #sessions: SessionService;
   readonly #rows: Table<string, SemaphoreRow>;
   readonly #permits: Table<PermitKey, number>;
   readonly #waitQueues: ReturnType<typeof openPermitWaiters>;
-  /** Commands that have ended: a repeat is answered from the record, even if others are waiting by then. */
+  /** Commands that have completed. A retry returns the cached response, even if other requests are waiting by then. */
   readonly #completedCommands = new Set<string>();
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
@@ -37,7 +37,7 @@ export class SemaphoreChecker {
     this.#waitQueues = openPermitWaiters(tables);
   }
 
-  /** An entry has been applied. @throws BrokenPromise */
+  /** Checks all semaphore invariants after an entry has been applied. @throws InvariantViolation */
   onApplied(entry: Buffer, { time }: LogPosition, applied: ApplyResult): void {
     const heldBySemaphore = new Map<string, number>();
     for (const [[session, , name], permits] of this.#permits.scan()) {
@@ -71,7 +71,7 @@ export class SemaphoreChecker {
     }
   }
 
-  // Nobody may get permits at once while others are waiting.
+  // A new request must not be granted immediately while other requests are waiting.
   #checkGrant(
     entry: Buffer,
     { session, lane, outcome, settled }: ApplyResult,
@@ -79,7 +79,7 @@ export class SemaphoreChecker {
   ): void {
     const key = `${session}/${lane}`;
     for (const result of settled) this.#completedCommands.add(`${result.session}/${result.lane}`);
-    // A repeat may arrive just when the first copy has got its permits.
+    // A retry can arrive in the same entry in which the original request is granted.
     const isNew = !this.#completedCommands.has(key);
     if (outcome !== undefined && outcome.form !== 'pending') this.#completedCommands.add(key);
     const decoded = decodeEntry(entry);

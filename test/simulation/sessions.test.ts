@@ -1,4 +1,7 @@
-/** Sessions in a whole cluster: one that has ended has ended everywhere and for good, and none ends because the cluster had trouble. */
+/**
+ * Tests sessions across a cluster: an expired session is gone from every group permanently, and no session expires
+ * because of a cluster fault.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -23,7 +26,7 @@ describe('client sessions', () => {
   const shard = (id: string) => cluster.replica(id, 's0')?.machine;
   const sessionsInShard = (id: string) => [...(shard(id)?.sessions() ?? [])];
 
-  /** Pauses the client until its session has ended and was swept. Returns the session. */
+  /** Pauses the client until its session has expired and been swept from the shard. Returns the session ID. */
   async function expireSession(): Promise<number> {
     const { id } = client.session;
     cluster.processOf('a').pause();
@@ -31,7 +34,10 @@ describe('client sessions', () => {
     return id;
   }
 
-  /** The answer of the leader of s0 to a hand-made command of that session. */
+  /**
+   * Sends a raw enqueue with the given session and sequence number to the leader of s0. Returns its result or error
+   * code.
+   */
   async function retry(session: number, lane: number): Promise<unknown> {
     return outcomeOf(await sendEnqueue(session, lane));
   }
@@ -82,7 +88,7 @@ describe('client sessions', () => {
   it('sweeps a session that expired while the shard had no leader, once a new leader has replayed its log', async () => {
     const { id } = client.session;
     cluster.processOf('a').pause();
-    // The session ends in c. s0 learns that only from its log, when all nodes start again.
+    // Disable s0 so that the session expires only in `c`. The shard can sweep it only after all nodes restart.
     for (const node of cluster.ids) cluster.replica(node, 's0')?.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = cluster.ids.map((node) => cluster.replica(node, 's0')?.raft);
     for (const raft of mutedReplicas) Object.assign(raft ?? {}, { receive() {}, onHeartbeat: () => null });
@@ -181,7 +187,7 @@ describe('client sessions', () => {
   it('keeps serving a session in the shards while the coordination group has no leader for longer than the TTL', async () => {
     const { id } = client.session;
     await makeLeader(cluster, 'n2', 's0');
-    // Nobody can lead c, because no message about it is received.
+    // Drop all messages of `c`, so that it cannot elect a leader.
     for (const node of cluster.ids)
       cluster.node(node).groups.coordination.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = new Set(cluster.ids.map((node) => cluster.node(node).groups.coordination.raft));

@@ -1,4 +1,4 @@
-/** Nodes with different settings work together. */
+/** Tests that nodes with different election timeouts work together. */
 import { expect } from 'chai';
 import { makeLeader, startCluster } from './words.js';
 
@@ -8,7 +8,7 @@ describe('nodes with different election timeouts', () => {
     ['shorter', 100],
   ] as const)
     it(`keeps idle leaders if one node's election timeout is ${title} than the others'`, async () => {
-      // The caches of the nodes make their leader send heartbeats now and then, but too seldom for these settings.
+      // The node caches make their leader send occasional heartbeats, but too rarely for these timeouts.
       const cluster = await startCluster({
         raft: { election_ms: 300, heartbeat_ms: 30 },
         raftByNode: { n1: { election_ms } },

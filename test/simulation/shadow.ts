@@ -1,4 +1,7 @@
-/** A replica that is built anew from all committed entries: it has to end in the same state as the others, and no promise may be broken on the way. */
+/**
+ * Replays a Raft group's committed log on a fresh state machine, and checks the service invariants after every entry.
+ * The final state must equal that of the real replicas.
+ */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition, Outcome } from '../../node/services/machine.js';
@@ -18,17 +21,18 @@ import { InvariantViolation } from './promise.js';
 import { RebuildChecker } from './rebuilt.js';
 import { SemaphoreChecker } from './semaphore-watch.js';
 
-/** A committed entry. */
 export interface CommittedEntry {
   readonly entry: Buffer;
   readonly at: LogPosition;
-  /** The true date at which its leader made the entry, ms since 1970; undefined if that was not seen. */
+  /**
+   * True wall-clock time at which the leader created the entry, in ms since 1970, or undefined if it was not observed.
+   */
   readonly createdAt: number | undefined;
 }
 
 type EntryCheck = (entry: Buffer, at: LogPosition, applied: ApplyResult) => void;
 
-/** Entries of lower kinds belong to the core. */
+/** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
 const ENQUEUE = OPERATIONS['queue.enqueue'].number;
 const TAKE = OPERATIONS['queue.take'].number;
@@ -37,7 +41,10 @@ const PURGES: readonly number[] = [OPERATIONS['queue.purge'].number, OPERATIONS[
 const VOID = OPERATIONS['lane.void'].number;
 const CONFIRM = OPERATIONS['lane.confirm'].number;
 
-/** The fingerprint of a group after it has applied `entries`, in a cluster with that many shards. @throws BrokenPromise when a promise was broken on the way */
+/**
+ * Applies `entries` to a fresh state machine, and returns its state hash. `shards` is the cluster's shard count.
+ * @throws InvariantViolation
+ */
 export function replayLog(
   group: string,
   entries: readonly CommittedEntry[],
@@ -96,28 +103,31 @@ export function replayLog(
   return machine.fingerprint();
 }
 
-/** The command that got a message. */
+/** The command to which a message was delivered. */
 interface MessageRecipient {
   readonly session: number;
   readonly lane: number;
-  /** True when the command had to wait: then the message is confirmed by the command's number. */
+  /** True if the command had to wait. The client must then confirm the delivery explicitly, by its sequence number. */
   readonly waited: boolean;
   confirmed: boolean;
 }
 
-/** Checks that every message is either with one command or still in its queue, and that a confirmed one is never given to another. */
+/**
+ * Checks that every message is either delivered to one command or still queued, and is never redelivered once
+ * confirmed.
+ */
 class MessageChecker {
   readonly #machine: GroupMachine;
   readonly #ownsQueue: (queue: string) => boolean;
   readonly #waiters: WaitQueues;
-  /** Ids of messages, by queue. */
+  /** IDs of the enqueued messages, by queue. */
   readonly #enqueued = new Map<string, Set<number>>();
   /** Queues whose messages cannot be counted. Workloads that purge a queue never use `queue.take` on it. */
   readonly #purged = new Set<string>();
-  /** Messages of two queues may have the same id, but not the same body. */
+  /** The command that received each message. The key includes the body, because IDs are unique only within a queue. */
   readonly #recipients = new Map<string, MessageRecipient>();
 
-  /** `isHere`: true when this is the shard of that queue. */
+  /** `ownsQueue` returns true if the queue belongs to the shard that is being checked. */
   constructor(tables: Tables, machine: GroupMachine, ownsQueue: (queue: string) => boolean) {
     this.#machine = machine;
     this.#ownsQueue = ownsQueue;
@@ -147,7 +157,7 @@ class MessageChecker {
         throw new InvariantViolation(`session ${waiting} has ended but still waits for a message`);
   };
 
-  /** @throws BrokenPromise */
+  /** Checks that every enqueued message was delivered or is still queued. @throws InvariantViolation */
   checkTotals(): void {
     let [enqueued, remaining] = [0, 0];
     for (const [queue, ids] of this.#enqueued) {
@@ -186,7 +196,7 @@ class MessageChecker {
     const message: unknown = outcome?.form === 'result' ? decode(outcome.bytes) : null;
     if (!Array.isArray(message)) return;
     const [id, body] = message as unknown[];
-    // Commands of caches wait in the same shard too, but they get no message.
+    // Cache commands also wait in this shard, but their results are not messages.
     if (!Buffer.isBuffer(body)) return;
     const key = `${id} ${body.toString('latin1')}`;
     const other = this.#recipients.get(key);

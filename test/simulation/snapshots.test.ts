@@ -1,4 +1,7 @@
-/** Snapshots: a member that was away until the log that it needs was removed gets the state instead, whatever happens on the way. */
+/**
+ * Tests that a member whose missing log entries were compacted receives a snapshot instead, despite faults during the
+ * transfer.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { MessageOf } from '../../protocol/messages.js';
@@ -17,10 +20,10 @@ import {
   waitForLeader,
 } from './words.js';
 
-/** Bodies that make a state of several chunks. */
+/** Message body that is large enough for the snapshot to have several chunks. */
 const BODY = 'x'.repeat(4000);
 const MESSAGE_COUNT = 150;
-/** Bytes that pass a slow link in a millisecond: so a snapshot takes seconds. */
+/** Bandwidth of a slow link, low enough that a snapshot takes seconds. */
 const SLOW_BYTES_PER_MS = 200;
 
 describe('snapshot transfer to a lagging follower', () => {
@@ -46,9 +49,9 @@ describe('snapshot transfer to a lagging follower', () => {
   const installedCount = () => cluster.faultCounts.get('snapshot installed') ?? 0;
   const lastIndex = (id: string) => cluster.replica(id, 's0')?.raft.log.last ?? 0;
   const logStartIndex = (id: string) => cluster.replica(id, 's0')?.raft.log.start.index ?? 0;
-  /** The transfers of which rows were sent, each with its sender. */
+  /** Lists the snapshot transfers that have sent rows, each with its sender. */
   const transfers = () => [...new Set(rows.map(({ from, transfer }) => `${from} ${transfer}`))];
-  /** How often rows were sent again. */
+  /** Counts how often the sender went back to resend snapshot rows. */
   const countResends = () => rows.filter(({ sequence }, i) => i > 0 && sequence <= (rows[i - 1]?.sequence ?? 0)).length;
 
   async function killUntilCompacted(): Promise<void> {
@@ -118,7 +121,7 @@ describe('snapshot transfer to a lagging follower', () => {
     await cluster.until(() => rows.length > 0, STEP_TIMEOUT_MS);
     cluster.kill('n1');
     cluster.heal();
-    // Without n3 there is no majority: it votes while it waits for what it lacks.
+    // The election needs n3's vote, which n3 casts while it still waits for a snapshot.
     await waitForLeader(cluster, 's0', 'n1');
     await cluster.until(() => installedCount() === 1, STEP_TIMEOUT_MS);
     cluster.start('n1');
@@ -150,7 +153,7 @@ describe('snapshot transfer to a lagging follower', () => {
     await cluster.until(() => installedCount() === 1, STEP_TIMEOUT_MS);
     const previousLastIndex = lastIndex('n3');
     cluster.network.throttle('n1', 'n3', 20);
-    // Only the limit lets the others remove log that it still needs.
+    // The leader keeps the entries that n3 still needs, up to the log limit.
     while (logStartIndex('n2') <= lastIndex('n3')) await load.waitForAcks(50);
     cluster.heal();
     await cluster.until(
@@ -203,7 +206,7 @@ describe('snapshot transfer to a lagging follower', () => {
     await killUntilCompacted();
     cluster.network.throttle('n1', 'n3', SLOW_BYTES_PER_MS);
     cluster.start('n3');
-    // First it applies what its own log has behind its last checkpoint.
+    // The follower first applies the entries of its own log that follow its last checkpoint.
     await cluster.until(
       () => rows.length > 0 && cluster.replica('n3', 's0')?.applied === lastIndex('n3'),
       STEP_TIMEOUT_MS,

@@ -1,4 +1,4 @@
-/** A simulated cluster into which tests inject software faults: operations that throw, and rows that are wrong. */
+/** A simulated cluster into which tests inject software bugs: operations that throw, and incorrect rows. */
 import type { Replica } from '../../node/replicas/replica.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -12,31 +12,31 @@ import { makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './word
 export class SoftwareFaults {
   readonly cluster: SimulatedCluster;
   readonly client: Cluster;
-  /** By node, the operation that throws there. */
+  /** The number of the operation that throws, by node ID. */
   readonly #throwingOperations = new Map<string, number>();
 
   constructor(cluster: SimulatedCluster, client: Cluster) {
     this.cluster = cluster;
     this.client = client;
-    // A replica gets a new machine when it reloads its state, so the fault is installed again after every event.
+    // A replica gets a new state machine when it reloads its state, so reinstall the fault after every event.
     cluster.onNodeActivity = (node) => {
       for (const replica of node.groups.replicas()) this.#installFault(node.groups.multiRaft.self, replica);
     };
   }
 
-  /** Two shards, all groups led by n1. */
+  /** Starts a cluster with two shards, in which n1 leads all Raft groups. */
   static async start(options: SimulationOptions = {}): Promise<SoftwareFaults> {
     const cluster = await startCluster({ shards: 2, injectsBugs: true, ...options });
     await makeLeader(cluster, 'n1', 's1');
     return new SoftwareFaults(cluster, await cluster.result(cluster.client('app')));
   }
 
-  /** The name of a queue in that shard. */
+  /** Returns the name of a queue that belongs to the given shard. */
   queueIn(group: string): string {
     return ['a', 'b', 'c', 'd', 'e', 'f'].find((name) => this.client.groupOf(name) === group) ?? '';
   }
 
-  /** From now on the operation throws on these nodes, after it has changed the state. */
+  /** Makes the operation throw on the given nodes from now on, after it has changed the state. */
   throwIn(operation: OperationName, ...ids: readonly string[]): void {
     for (const id of ids) this.#throwingOperations.set(id, OPERATIONS[operation].number);
   }
@@ -49,7 +49,7 @@ export class SoftwareFaults {
     return this.cluster.machine(id).node?.state().groups[group];
   }
 
-  /** The nodes whose replica of the group is stopped. */
+  /** Returns the nodes whose replica of the Raft group is stopped. */
   stoppedNodes(group: string): string[] {
     return this.cluster.ids.filter((id) => this.cluster.replica(id, group)?.stopped != null);
   }
@@ -64,20 +64,22 @@ export class SoftwareFaults {
       this.client.admin('compare', { group }, { node }).catch((error: ConcordError) => error),
     );
     if (!(receipt instanceof ConcordError)) return receipt.value as ComparisonResult;
-    // The cluster balances its leaders by itself.
+    // Retry if the leader has changed, because the cluster rebalances leaders automatically.
     if (receipt.code !== 'NOT_LEADER' && receipt.code !== 'NO_LEADER') throw receipt;
     await this.cluster.advance(100);
     return this.compare(group);
   }
 
-  /** Skips the entry at which the replica on `node` is stopped, once it has polled the other replicas. */
+  /** Waits for the stopped replica on `node` to poll the other replicas, and then skips the entry that stopped it. */
   async skip(group: string, node: string, force = false): Promise<void> {
     await this.cluster.advance(3000);
     const index = this.status(node, group)?.stopped?.index;
     await this.cluster.result(this.client.admin('skip', { group, index, force }, { node }));
   }
 
-  /** Restarts nodes with a changed row in their checkpoints. A comparison has to have written these checkpoints. */
+  /**
+   * Restarts nodes after changing a row in their checkpoints. A replica comparison must have written those checkpoints.
+   */
   async restartWithAlteredRow(
     ids: readonly string[],
     group: string,

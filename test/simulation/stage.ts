@@ -1,47 +1,46 @@
-/** What faults work on, and small helpers for them. */
+/** The context that every fault receives, and helpers for choosing nodes and blocking links. */
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { Dice, SeedConfig } from './swarm.js';
 
-/** What faults work on. */
+/** The cluster, seed configuration and services that a fault uses. */
 export interface FaultContext {
   readonly cluster: SimulatedCluster;
   readonly config: SeedConfig;
   readonly dice: Dice;
-  /** Names of the clients. */
+  /** Returns the names of the clients that are alive. */
   readonly clients: () => readonly string[];
-  /** How many faults have begun or ended so far. */
+  /** Returns the number of times that a fault has started or ended so far. */
   readonly faultEvents: () => number;
-  /** Runs a task later, if faults still go on then. */
+  /** Runs a task after `ms`, unless the fault phase has ended by then. */
   readonly after: (ms: number, task: () => void) => void;
-  /** The operator makes a request, which may be refused. */
+  /** Makes the operator send a command, which the cluster can reject. */
   readonly sendOperatorRequest: <N extends OperationName>(name: N, argument: ArgumentOf<N>) => void;
-  /** True while the operator waits for an answer. */
+  /** Returns true while a request of the operator is in flight. */
   readonly isOperatorBusy: () => boolean;
 }
 
-/** Begins a fault; the returned function ends it. */
+/** Starts a fault, and returns the function that ends it. */
 export type FaultInjector = (context: FaultContext) => () => void;
 
-/** A direction: from one node to others. */
+/** The one-way links from one process to several others. */
 export type DirectedLinks = readonly [from: string, to: readonly string[]];
 
-/** For a fault that cannot be ended, or that ends by itself. */
+/** The cleanup function for a fault that cannot be undone, or that ends automatically. */
 export const noCleanup = () => {};
 
-/** A random node. */
 export function pickNode({ cluster, dice }: FaultContext): string {
   return cluster.ids[dice.below(cluster.ids.length)] ?? '';
 }
 
-/** Two random nodes. */
+/** Returns two different random nodes. */
 export function pickNodePair(context: FaultContext): [string, string] {
   const a = pickNode(context);
   const others = context.cluster.ids.filter((id) => id !== a);
   return [a, others[context.dice.below(Math.max(1, others.length))] ?? ''];
 }
 
-/** A random leader and its group; the leader is '' when there is none. */
+/** Returns a random Raft group and its leader. The leader is '' if the group has none. */
 export function pickLeader({ cluster, dice }: FaultContext): [leader: string, group: string] {
   const [c, ...shards] = cluster.groups;
   const group = dice.pick([c, ...shards, ...shards]);
@@ -49,7 +48,10 @@ export function pickLeader({ cluster, dice }: FaultContext): [leader: string, gr
   return [dice.pick([first, ...more]), group];
 }
 
-/** A node with values that no row has yet, if there is one, and the node that keeps these; otherwise '' and ''. */
+/**
+ * Returns a random node and its cache's backup replica, preferring a node with unflushed writes. Both are '' if no
+ * cache has a backup replica.
+ */
 export function pickCacheOwner({ cluster, dice }: FaultContext): [owner: string, backup: string] {
   const cacheOf = (id: string) => cluster.machine(id).node?.cache;
   const owners = cluster.ids.filter((id) => (cacheOf(id)?.backupNode ?? '') !== '');
@@ -59,7 +61,7 @@ export function pickCacheOwner({ cluster, dice }: FaultContext): [owner: string,
   return owner === undefined ? ['', ''] : [owner, cacheOf(owner)?.backupNode ?? ''];
 }
 
-/** Both directions between one node and others. */
+/** Returns the links in both directions between one process and several others. */
 export function linksBetween(id: string, others: readonly string[]): DirectedLinks[] {
   return [[id, others], ...linksTo(others, id)];
 }
@@ -68,7 +70,7 @@ export function linksTo(sources: readonly string[], to: string): DirectedLinks[]
   return sources.map((from) => [from, [to]]);
 }
 
-/** Blocks these directions. The returned function ends that. */
+/** Blocks the given links, and returns a function that unblocks them. */
 export function blockLinks({ network }: SimulatedCluster, links: readonly DirectedLinks[]): () => void {
   const forEachLink = (action: (from: string, to: string) => void) => {
     for (const [from, to] of links) for (const target of to) action(from, target);

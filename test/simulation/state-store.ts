@@ -1,4 +1,7 @@
-/** A simulated state store, as opened by one process. A transaction is first written, then flushed, then reported. */
+/**
+ * A simulated state store, as opened by one process. Each transaction is written, then flushed, and then reported as
+ * complete.
+ */
 
 import { addChecksum, rowKey } from '../../node/storage/store-rows.js';
 import { forEachPackedRow } from '../../node/world/packed-rows.js';
@@ -22,26 +25,28 @@ import {
   unsealValue,
 } from './store-state.js';
 
-/** Passes the result of a call to its process: now, later, or not at all. */
+/** Runs a completion callback in the calling process: immediately, later if it is paused, or never if it has died. */
 export type DeliverCallback = (task: () => void) => void;
 
-/** Longest duration of writing a transaction, and of flushing it, ms. */
+/** Maximum time to write a transaction, in ms. */
 const WRITE_MS_MAX = 40;
 const FLUSH_MS_MAX = 20;
 
-/** Delay before another attempt while the disk is full, ms. */
+/** Delay before a transaction is retried while the disk is full, in ms. */
 const RETRY_MS = 250;
 
-/** Most rows that one transaction of a drop deletes: few, so that power cuts happen in between. */
+/**
+ * Maximum number of rows that `drop` deletes per transaction. It is low so that power failures can interrupt a drop.
+ */
 const DROP_ROWS = 16;
 
-/** What is on the medium in one folder. */
+/** The on-disk content of one state store. */
 export interface StoreFile {
   readonly path: string;
-  /** `written` is what a new process finds, `flushed` what is left after a power cut. */
+  /** The content that a new process finds. `flushed` is the content that is certain to survive a power failure. */
   written: StoreContent;
   flushed: StoreContent;
-  /** Size of the file. It never shrinks. */
+  /** Size of the state store's file, which never shrinks. */
   bytes: number;
 }
 
@@ -52,11 +57,11 @@ export interface StoreHost {
   readonly faults: DiskFaults;
   readonly isAlive: () => boolean;
   readonly deliver: DeliverCallback;
-  /** Called when a head was written, and everything that was committed before it: from now on it may survive a power cut. */
+  /** Called when checkpoint metadata and all earlier commits have been written, and so may survive a power failure. */
   readonly onCheckpointWritten?: (metadata: StoredMetadata, state: StoreContent) => void;
 }
 
-/** Runs a task after a random time plus `ms_more`, unless the process has ended by then. */
+/** Runs a task after a random delay of up to `ms_max` plus `extra_ms`, unless the process has died by then. */
 export function runAfterRandomDelay(host: StoreHost, ms_max: number, task: () => void, extra_ms = 0): void {
   const ms = 1 + (host.random.uint32() % ms_max) + extra_ms;
   host.scheduler.after(ms, () => {
@@ -64,9 +69,9 @@ export function runAfterRandomDelay(host: StoreHost, ms_max: number, task: () =>
   });
 }
 
-/** A transaction that waits for its turn, or for room. */
+/** A transaction that is queued, in progress, or waiting for free disk space. */
 interface QueuedTransaction {
-  /** Returns the state after the transaction. `over` is false when another transaction has to follow. */
+  /** Returns the content after the transaction. `isComplete` is false if the job needs another transaction. */
   apply(state: StoreContent): { readonly next: StoreContent; readonly isComplete: boolean };
   readonly bytes: number;
   readonly metadata: StoredMetadata | null;
@@ -79,7 +84,7 @@ export class SimulatedStateStore implements StateStore {
   readonly #spaces: readonly number[];
   readonly #readers = new Set<SimulatedRowReader>();
   readonly #jobs: QueuedTransaction[] = [];
-  /** The state that reads return. */
+  /** The content that reads return, which includes only transactions that were flushed. */
   #state: StoreContent;
   #isWorking = false;
   #fatalError: FileError | null = null;
@@ -171,7 +176,7 @@ export class SimulatedStateStore implements StateStore {
     if (!this.#isWorking) this.#processNext();
   }
 
-  /** Works on the first job: it is written, then flushed, then reported. */
+  /** Processes the first queued transaction: writes it, flushes it, and then reports it. */
   #processNext(): void {
     const [job] = this.#jobs;
     this.#isWorking = job !== undefined;
@@ -180,7 +185,7 @@ export class SimulatedStateStore implements StateStore {
       return;
     }
     runAfterRandomDelay(this.#host, WRITE_MS_MAX, () => {
-      // The job may have been given up.
+      // The transaction may have been aborted during the delay.
       if (this.#jobs[0] !== job) this.#processNext();
       else if (this.#fatalError !== null) this.#finish(job, this.#fatalError);
       else if (!this.#allocateSpace(job)) this.#waitForSpace();
@@ -213,7 +218,7 @@ export class SimulatedStateStore implements StateStore {
     if (hook !== null) scheduler.after(0, hook);
   }
 
-  /** The room of overwritten rows is free only after the transaction. */
+  /** Allocates disk space for a transaction, or returns false. Overwritten rows free their space only afterwards. */
   #allocateSpace({ bytes }: QueuedTransaction): boolean {
     const { faults } = this.#host;
     const growth = Math.max(0, bytesOf(this.#file.written) + bytes - this.#file.bytes);
@@ -294,7 +299,7 @@ class SimulatedRowReader implements RowReader {
   }
 }
 
-/** Takes the buffer away from the caller, like a transfer to another thread: code that goes on using it will notice. */
+/** Detaches the caller's buffer, like a transfer to another thread, to expose code that keeps using it. */
 function detachBuffer(packed: Buffer): Buffer {
   if (packed.buffer.byteLength <= Buffer.poolSize) return Buffer.from(packed);
   const { byteOffset, length } = packed;

@@ -1,7 +1,8 @@
 /**
- * Simulated state stores. Their content outlives processes, like that of a simulated disk. A commit is first written, so that a new process may find it, and
- * then flushed, so that it survives a power cut. Latencies come from a seed. Faults are those of the node's disk, for the path of the state store's file:
- * `sync` for transactions, `open` for openings, and the room of the disk.
+ * The simulated state stores of one machine, whose content outlives processes. A commit is first written, so that a new
+ * process can find it, and then flushed, so that it survives a power failure. Latencies are random. The disk's faults
+ * apply to the store's file: `sync` faults to transactions, `open` faults to opening it, and the free space limit to
+ * its growth.
  */
 
 import type { StateStore, StateStoreProvider, StoredMetadata } from '../../node/world/state-store.js';
@@ -17,19 +18,19 @@ import {
 } from './state-store.js';
 import { EMPTY_CONTENT, type StoreContent, unsealValue } from './store-state.js';
 
-/** The file of a state store: faults find the store by its path. */
+/** File name of a state store. Disk faults select the store by this path. */
 const STATE_STORE_FILE = 'data.mdb';
 
-/** Longest duration of an opening, ms. */
+/** Maximum time to open a state store, in ms. */
 const OPEN_MS_MAX = 30;
 
 export interface SimulatedStateStoresOptions {
   readonly scheduler: Scheduler;
-  /** For random latencies. */
+  /** Source of the random latencies. */
   readonly random: Random;
-  /** The faults of the disk with the state stores. */
+  /** The injected faults of the disk that holds the state stores. */
   readonly faults: DiskFaults;
-  /** Called when a head was written, and everything that was committed before it: from now on it may survive a power cut. */
+  /** Called when checkpoint metadata and all earlier commits have been written, and so may survive a power failure. */
   readonly onCheckpointWritten?: (metadata: StoredMetadata, state: StoreContent) => void;
 }
 
@@ -37,14 +38,14 @@ export interface SimulatedStateStoresOptions {
 export class SimulatedStateStores {
   readonly #options: SimulatedStateStoresOptions;
   readonly #files = new Map<string, StoreFile>();
-  /** Counts processes: handles of an earlier one are dead. */
+  /** Incremented whenever the process dies, which invalidates all its open state stores. */
   #generation = 0;
 
   constructor(options: SimulatedStateStoresOptions) {
     this.#options = options;
   }
 
-  /** The state stores for a new process, until `kill` or `crash`. `deliver` passes the results of its calls on. */
+  /** Returns the state stores for a new process, valid until `kill` or `crash`. `deliver` runs its callbacks. */
   mount(deliver: DeliverCallback = (task) => task()): StateStoreProvider {
     const generation = this.#generation;
     const isAlive = () => this.#generation === generation;
@@ -66,12 +67,17 @@ export class SimulatedStateStores {
     };
   }
 
-  /** The process is killed: a transaction that was not written is lost, one that was written stays, flushed or not. */
+  /**
+   * Simulates a process kill: unwritten transactions are lost, and written ones survive even if they are not flushed.
+   */
   kill(): void {
     this.#generation++;
   }
 
-  /** The power fails. A transaction that was written but not flushed is lost or kept: as `fate` says, or else at random. */
+  /**
+   * Simulates a power failure. A written but unflushed transaction is randomly lost or kept, unless `fate` sets the
+   * outcome.
+   */
   crash({ random, fate }: { readonly random: Random; readonly fate?: 'lost' | 'kept' }): void {
     this.kill();
     for (const file of this.#files.values()) {
@@ -83,7 +89,7 @@ export class SimulatedStateStores {
     }
   }
 
-  /** Lets a bit of a stored row rot, on the medium and for all further reads; false when there is no row. */
+  /** Flips a bit in a random stored row, for all further reads. Returns false if there are no rows. */
   corruptRow(directory: string, random: Random): boolean {
     const rows = [...this.#getOrCreateFile(directory).written.spaces.values()].flat();
     const row = rows[random.uint32() % Math.max(1, rows.length)];
@@ -94,17 +100,17 @@ export class SimulatedStateStores {
     return true;
   }
 
-  /** The state of a folder after a power cut. */
+  /** Returns the content of the state store in `directory` that is certain to survive a power failure. */
   flushedContent(directory: string): StoreContent {
     return this.#files.get(directory)?.flushed ?? EMPTY_CONTENT;
   }
 
-  /** Folders with a state store, sorted. */
+  /** Returns the directories that contain a state store, sorted. */
   directories(): string[] {
     return [...this.#files.keys()].sort();
   }
 
-  /** Like `SimulatedDisk.copy`, for the state store in a folder. */
+  /** Copies the state store in `directory`, and returns a function that restores the copy. */
   snapshot(directory: string): () => void {
     const { path, written, bytes } = this.#getOrCreateFile(directory);
     return () => {
@@ -114,7 +120,7 @@ export class SimulatedStateStores {
     };
   }
 
-  /** Removes a folder with everything in it. */
+  /** Deletes the state store in `directory`, and frees its disk space. */
   erase(directory: string): void {
     const file = this.#files.get(directory);
     if (file !== undefined) this.#options.faults.free_bytes += file.bytes;
@@ -144,7 +150,7 @@ export class SimulatedStateStores {
   }
 }
 
-/** Opens a state store. What an earlier process has written is flushed before the new one sees it. */
+/** Opens a state store. Transactions that an earlier process wrote are flushed before the new process sees them. */
 function openStore(host: StoreHost, file: StoreFile, done: Callback<StateStore | null>): void {
   const failure = host.faults.failureOf({ operation: 'open', path: file.path });
   runAfterRandomDelay(host, OPEN_MS_MAX, () => {

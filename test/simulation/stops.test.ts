@@ -1,4 +1,4 @@
-/** Nodes that are stopped one after the other, under load: clients must not notice. */
+/** Tests graceful shutdown and rolling restarts under load, which clients must not notice. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -31,7 +31,7 @@ describe('graceful shutdown of a node', () => {
   }
 
   it('transfers leadership before it exits, without waiting for an election timeout', async () => {
-    // An election after a timeout would take longer than a test may.
+    // The second cluster has a 60 s election timeout, so only a leadership transfer can pass this test.
     await setUp();
     const longTimeoutCluster = await startCluster({ raft: { election_ms: 60_000, heartbeat_ms: 100 } });
     cluster = longTimeoutCluster;
@@ -89,7 +89,7 @@ describe('graceful shutdown of a node', () => {
     await setUp();
     const rawClient = await new RawClient(cluster, 'n1').waitUntilConnected();
     cluster.stop('n1');
-    // Until then, others may still need the node.
+    // The node keeps serving until it has transferred leadership, because clients may still need it.
     await cluster.until(() => !cluster.leaders('s0').includes('n1'), STEP_TIMEOUT_MS);
     const body = Buffer.from([0x90]);
     const read = { deadline_ms: 1000, group: 's0', name: '', fence: '', operation: 18, body };
@@ -110,7 +110,7 @@ describe('graceful shutdown of a node', () => {
 
   it('exits within 3 s if the target of its leadership transfer does not respond', async () => {
     await setUp();
-    // With n3 there is a majority; n2 looks like an equally good transfer target.
+    // n1 and n3 are a majority, and the paused n2 looks like an equally good transfer target.
     cluster.pause('n2');
     const startedAt = cluster.time.now();
     await stopAndWait('n1');
@@ -146,7 +146,7 @@ describe('graceful shutdown of a node', () => {
     await makeLeader(cluster, 'n2', s1);
     for (const group of preferredGroups('n2')) if (group !== s2) await makeLeader(cluster, 'n2', group);
     for (const group of preferredGroups('n3')) await makeLeader(cluster, 'n3', group);
-    // A leader keeps its shards for a while.
+    // Wait out the period during which a new leader keeps its shards.
     await cluster.advance(2500);
     let hasLed = false;
     cluster.onNodeActivity = () => {

@@ -1,21 +1,24 @@
-/** The content of a simulated state store at one moment. It never changes, so readers and media can share it. */
+/**
+ * The content of a simulated state store at one moment. It is immutable, so readers and the simulated file can share
+ * it.
+ */
 
 import { rowKey, verifyChecksum } from '../../node/storage/store-rows.js';
 import type { StoredMetadata } from '../../node/world/state-store.js';
 
-/** A stored row. */
+/** A row of the simulated state store. `sealed` is its value with a checksum. */
 export interface SealedRow {
   readonly key: Buffer;
   readonly sealed: Buffer;
 }
 
-/** Everything in a state store. The rows of a space are sorted. */
+/** The rows and checkpoint metadata in a state store. The rows of each key space are sorted by key. */
 export interface StoreContent {
   readonly spaces: ReadonlyMap<number, readonly SealedRow[]>;
   readonly heads: ReadonlyMap<string, Buffer>;
 }
 
-/** A changed row; null: it is deleted. */
+/** A change to one row. `sealed` is null if the row is deleted. */
 export interface RowChange {
   readonly key: Buffer;
   readonly sealed: Buffer | null;
@@ -23,7 +26,7 @@ export interface RowChange {
 
 export const EMPTY_CONTENT: StoreContent = { spaces: new Map(), heads: new Map() };
 
-/** Index of the first row whose key is not below `key`. */
+/** Returns the index of the first row whose key is not less than `key`. */
 export function lowerBound(rows: readonly SealedRow[], key: Buffer): number {
   let low = 0;
   let high = rows.length;
@@ -36,7 +39,7 @@ export function lowerBound(rows: readonly SealedRow[], key: Buffer): number {
   return low;
 }
 
-/** The state after changes to some spaces and a head. */
+/** Returns new content with the row changes and the checkpoint metadata applied. */
 export function applyChanges(
   content: StoreContent,
   spaces: ReadonlyMap<number, ReadonlyMap<string, RowChange>>,
@@ -55,7 +58,7 @@ export function applyChanges(
   return { spaces: next, heads };
 }
 
-/** Bytes of rows and heads. */
+/** Returns the total size of all rows and checkpoint metadata, in bytes. */
 export function bytesOf(content: StoreContent): number {
   let bytes = 0;
   for (const rows of content.spaces.values()) for (const { key, sealed } of rows) bytes += key.length + sealed.length;
@@ -63,7 +66,7 @@ export function bytesOf(content: StoreContent): number {
   return bytes;
 }
 
-/** The value of a row. @throws StorageError ROT */
+/** Verifies a row's checksum and returns its value. @throws StorageError ROT */
 export function unsealValue(space: number, { key, sealed }: SealedRow, path: string): Buffer {
   return Buffer.from(verifyChecksum(rowKey(space, key), sealed, path));
 }

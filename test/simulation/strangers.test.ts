@@ -1,4 +1,4 @@
-/** Strangers connect to nodes and send anything: members and clients must go on as if nobody had come. */
+/** Tests that invalid input and connection floods from unknown peers do not affect members or clients. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { Socket } from '../../protocol/env.js';
@@ -78,14 +78,14 @@ describe('misbehaving connections to a node', () => {
 
   it('lets a member reconnect while clients use up the connection limit', async () => {
     const openClients = (count: number) => Array.from({ length: count }, () => new RawClient(cluster, 'n3'));
-    // Not all at once, because a connection that has not sent a hello for long makes room for others.
+    // Connect in batches, because a connection that is slow to send its hello is evicted in favour of newer ones.
     const rawClients: RawClient[] = [];
     while (!rawClients.some(({ closeReason }) => closeReason === 'TOO_MANY_CONNECTIONS')) {
       rawClients.push(...openClients(100));
       await cluster.advance(10);
       expect(rawClients.length).to.be.below(2 * LIMITS.connections_max);
     }
-    // A link that is lost now has to come back, although others wait for every free place.
+    // A lost link must be re-established, even though clients compete for every free connection slot.
     cluster.network.reset('n3', 'n2');
     openClients(20);
     await cluster.advance(5);

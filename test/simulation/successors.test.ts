@@ -1,4 +1,4 @@
-/** Who leads after a leader of many groups has died. */
+/** Tests which nodes take over when the leader of many Raft groups dies. */
 import { expect } from 'chai';
 import { leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster } from './words.js';
 

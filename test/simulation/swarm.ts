@@ -1,4 +1,4 @@
-/** The properties that a seed draws: its cluster, its clocks and its network, and how often what goes wrong. */
+/** Generates the random configuration of a seed: its cluster, clocks, network, workload and mix of faults. */
 import type { CacheSettings } from '../../node/cache/node-cache.js';
 import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
@@ -13,107 +13,117 @@ import { SHUTDOWN_FAULTS } from './mischief-ends.js';
 import type { FrameFaults } from './network.js';
 import type { ProcessClock } from './time.js';
 
-/** Most that the rate of a clock may be wrong: the cluster relies on that. */
+/** Maximum error of a clock's rate. The cluster's guarantees assume this bound. */
 const CLOCK_DRIFT_MAX = 0.05;
-/** When nodes are this far from each other, ms, small appends would transfer hardly anything if sent one at a time. */
+/**
+ * Network delay spread from which a seed keeps the default Raft size limits, in ms. Small appends would be too slow.
+ */
 const SLOW_NETWORK_MS = 100;
-/** With fewer runs a second between two nodes, a backlog of commands would never shrink, even without faults. */
+/** Minimum replication rate between two nodes, in entry batches per second. Below it, a backlog would never shrink. */
 const BATCHES_PER_S_MIN = 150;
-/** The greatest share of frames between members that are lost, doubled or overtaken. */
+/** Maximum probability that a frame between members is lost, duplicated or reordered. */
 const FRAME_FAULT_MAX = 0.3;
 
-/** The workloads in features/. */
+/** Names of the feature workloads, which are defined in `features/`. */
 export const FEATURE_NAMES = ['jobs', 'schedules', 'batches', 'users', 'backups'] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
 export const WORKLOAD_NAMES = ['queue', 'locks', 'caches', 'workers', 'files', ...FEATURE_NAMES] as const;
 export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
-/** All properties of a seed, drawn before it begins. */
+/** The complete configuration of a seed, generated before the run starts. */
 export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly ids: readonly string[];
   readonly raft: Partial<RaftSettings>;
   readonly segment_bytes: number;
-  /** Rough duration of a call to a disk, ms. */
+  /** Approximate latency of a disk call, in ms. */
   readonly disk_ms: number;
   readonly clock: () => ProcessClock;
   readonly delay_ms: { readonly min: number; readonly spread: number };
-  /** How often a write arrives in two pieces. */
+  /** Probability that a network write arrives in two pieces. */
   readonly splitProbability: number;
   readonly frameFaults: FrameFaults | null;
-  /** The faults of this seed. One that is named more often is drawn more often. Empty: a calm seed. */
+  /**
+   * The faults that this seed can inject. A name that is repeated is chosen more often. Empty for a seed without
+   * faults.
+   */
   readonly faults: readonly FaultName[];
-  /** Mean time between two faults, ms. */
+  /** Mean time between two faults, in ms. */
   readonly faultInterval_ms: number;
-  /** The only node whose disk may rot, misdirect writes or lose files; '' when there would be no majority without it. */
+  /**
+   * The only node whose disk can suffer bit rot, misdirect writes or lose files, or ''. Always '' with fewer than 3
+   * nodes.
+   */
   readonly corruptibleNode: string;
   readonly clients: number;
-  /** TTL of the clients' sessions, ms. */
+  /** TTL of the clients' sessions, in ms. */
   readonly ttl_ms: number;
-  /** Commands that a client sends at once. */
+  /** Number of actions that a client starts together. */
   readonly burst: number;
-  /** Most bytes of a message. */
+  /** Maximum size of a message body. */
   readonly body_bytes: number;
-  /** What clients do. */
   readonly workload: WorkloadName;
   readonly locks: LockWorkloadConfig;
   readonly budgets: StorageBudgets;
-  /** The queues that clients use, if they use any. */
+  /** The queues that clients use in the queue workload. */
   readonly queues: readonly [string, ...string[]];
   /** Settings of the nodes' caches. */
   readonly cache: CacheSettings;
   readonly caches: CacheWorkloadConfig;
-  /** How long nodes keep chunks that belong to no file. */
+  /** Settings for how long nodes retain chunks that belong to no file. */
   readonly files?: FileSettings;
-  /** Interval between comparisons of each Raft group's replicas, ms; 0: never. */
+  /** Interval between comparisons of each Raft group's replicas, in ms. 0 disables them. */
   readonly compare_ms?: number;
   /** Lower limits for the state machines. */
   readonly limits?: MachineLimits;
-  /** The error with which the clock of `astray` begins, ms. Default: as for the other nodes. */
+  /** Initial error of the one wall clock that can be wrong, in ms. Default: as small as that of the other nodes. */
   readonly skew_ms?: number;
 }
 
-/** The clocks of a seed. */
+/** The wall-clock settings of a seed. */
 export interface WallClockConfig {
-  /** Returns the error of a machine's clock while all is well, ms. */
+  /** Returns a random error for a healthy machine's wall clock, in ms. */
   readonly wrong_ms: () => number;
-  /** The only node whose clock may be wrong by any time, or ''. */
+  /** The only node whose wall clock can be arbitrarily wrong, or '' for none. */
   readonly astray: string;
 }
 
-/** Properties of a seed whose clients use caches. */
+/** Settings of the cache workload. */
 export interface CacheWorkloadConfig {
   readonly keys: readonly [string, ...string[]];
-  /** Most lines that a client itself holds. */
+  /** Maximum number of cache lines in a client's near cache. */
   readonly near_lines: number;
-  /** The share of writes among all actions. */
+  /** Share of the client actions that are writes. */
   readonly writeShare: number;
-  /** True when sessions of living caches are ended. */
+  /** If true, clients sometimes close the sessions of running caches. */
   readonly closesSessions: boolean;
 }
 
-/** Properties of a seed whose clients use locks. */
+/** Settings of the lock workload. */
 export interface LockWorkloadConfig {
-  /** The first lock protects what clients read, change and write back. */
+  /** The locks that clients use. The first one protects the fenced resources that clients read, modify and write. */
   readonly names: readonly [NamedLock, ...NamedLock[]];
-  /** True when locks are also taken from their holders: revoked, or held only for a limited time. */
+  /** If true, locks are also revoked, or acquired with a time limit. */
   readonly hasRevocations: boolean;
-  /** True when clients use the tokens of so many locks that a shard cannot remember all. */
+  /** If true, clients sometimes use the fencing tokens of more locks than a shard can store. */
   readonly hasTokenFloods: boolean;
-  /** Rough duration of a hold, ms. */
+  /** Approximate duration of a hold, in ms. */
   readonly held_ms: number;
 }
 
-/** A lock and its use. */
+/** The name of a lock, and how the workload uses it. */
 export interface NamedLock {
   readonly name: string;
-  /** plain: exclusive, and no owner acquires it twice. nested: exclusive, and may be acquired several times. mixed: in any mode, and converted. */
+  /**
+   * 'plain': exclusive and not reentrant. 'nested': exclusive and reentrant. 'mixed': acquired in any mode, and
+   * converted.
+   */
   readonly kind: LockKind;
 }
 
 export type LockKind = 'plain' | 'nested' | 'mixed';
 
-/** Random choices, all drawn from one source. */
+/** Helpers for making random choices from one seeded source. */
 export class Dice {
   readonly random: Random;
 
@@ -121,22 +131,22 @@ export class Dice {
     this.random = random;
   }
 
-  /** From 0 to 1. */
+  /** Returns a random number from 0 to 1. */
   fraction(): number {
     return this.random.uint32() / 0x1_0000_0000;
   }
 
-  /** True with that probability. */
+  /** Returns true with the given probability. */
   happens(probability: number): boolean {
     return this.fraction() < probability;
   }
 
-  /** An integer from 0 to `below` - 1. */
+  /** Returns a random integer from 0 to `limit` - 1. */
   below(limit: number): number {
     return this.random.uint32() % limit;
   }
 
-  /** A number from `min` to `max`; small ones are more frequent. */
+  /** Returns a random number from `min` to `max`, biased towards `min`. */
   between(min: number, max: number): number {
     return min + this.fraction() ** 3 * (max - min);
   }
@@ -147,7 +157,8 @@ export class Dice {
 }
 
 /**
- * Draws the properties of a seed. Every kind of fault is absent from half of the seeds: a fault that always happens would hide bugs that show only without it.
+ * Generates the basic configuration of a seed. Each kind of fault is absent from half of the seeds, because a fault
+ * that is always present would hide bugs that appear only without it.
  */
 export function drawBaseConfig(
   dice: Dice,
@@ -170,7 +181,7 @@ export function drawBaseConfig(
     segment_bytes: dice.pick([16, 32, 64, 256]) << 10,
     disk_ms: dice.pick([0.2, 0.2, 2, 10]),
     clock: () => ({
-      // Half of the clocks are as wrong as allowed.
+      // Half of the clocks drift by the maximum that is allowed.
       rate: 1 + dice.pick([-1, 1, 2 * dice.fraction() - 1, 2 * dice.fraction() - 1]) * CLOCK_DRIFT_MAX,
       offset: dice.below(1_000_000),
     }),
@@ -184,49 +195,55 @@ export function drawBaseConfig(
     ttl_ms: dice.pick([2000, 5000, 10_000]),
     burst: dice.pick([1, 2, 8]),
     body_bytes: delay_ms.spread < SLOW_NETWORK_MS ? dice.pick([0, 0, 300, 3000]) : 0,
-    // Properties that were added later are drawn later, so that older ones do not depend on them.
+    // Draw newer settings after older ones, so that adding a setting does not change the older ones.
     workload: dice.happens(0.6) ? ('queue' as const) : ('locks' as const),
     locks: drawLocks(dice),
   };
   if (estimateBatchesPerSecond(config) < BATCHES_PER_S_MIN) delete config.raft.append_runs_max;
-  // Simulated clients ask seldom. With the default, hardly any member would ever be spared its entries.
+  // Simulated clients send few requests, so with the default `thrift_ms`, thrifty replication would almost never defer
+  // entries.
   config.raft.thrift_ms = (config.raft.election_ms ?? DEFAULT_RAFT_SETTINGS.election_ms) / 10;
   const budgets = drawBudgets(dice, config.segment_bytes);
   return { ...config, budgets, faults: [...config.faults, ...drawAddedFaults(dice, config)] };
 }
 
-// Mostly so small that there are many checkpoints and snapshots, and that bodies leave memory.
+// Most budgets are so small that checkpoints and snapshots are frequent, and message bodies are evicted from memory.
 function drawBudgets(dice: Dice, segment_bytes: number): StorageBudgets {
   if (dice.happens(0.15)) return { memory_budget: 256 << 20, log_budget: 512 << 20 };
   return { memory_budget: (16 << 10) * dice.pick([1, 2, 4, 16]), log_budget: segment_bytes * dice.pick([4, 4, 8, 16]) };
 }
 
-/** The share of seeds with work queues; of the others, the share with caches; and of the rest, the share with files. These replace what was drawn before. */
+/** Share of seeds with the worker workload. Each of the next two shares applies to the seeds that remain. */
 const WORKER_SEED_SHARE = 0.15;
 const CACHE_SEED_SHARE = 0.2;
 const FILE_SEED_SHARE = 0.1;
 
-/** The lines of a lost node are closed for some seconds. With more faults, clients would never reach any key. */
+/**
+ * Minimum mean time between faults in the cache workload, in ms. A lost node's cache lines are blocked for seconds, so
+ * with more faults clients would never reach any key.
+ */
 const CACHE_FAULT_INTERVAL_MS_MIN = 1500;
-/** For each other fault, this much of each kind that only concerns caches. */
+/** Weight of each cache-specific fault, per existing fault in a seed's fault list. */
 const CACHE_FAULT_RATIO = 0.1;
 
-/** Draws what clients do, from a source of its own. `drawn`: the choice among the older workloads. */
+/** Chooses the workload, from its own random stream. `fallback` is the earlier choice between 'queue' and 'locks'. */
 export function drawWorkload(dice: Dice, fallback: WorkloadName): WorkloadName {
   if (dice.happens(WORKER_SEED_SHARE)) return 'workers';
   if (dice.happens(CACHE_SEED_SHARE)) return 'caches';
   return dice.happens(FILE_SEED_SHARE) ? 'files' : fallback;
 }
 
-/** Draws the queues of a seed, from a source of their own. Half of the seeds have only one, and so are the same as before there were more. */
+/**
+ * Chooses a seed's queues, from their own random stream. Half of the seeds have one queue, as all seeds originally did.
+ */
 export function drawQueues(dice: Dice): SeedConfig['queues'] {
-  // The ids of each queue rise without gaps, because no two of these names share a counter.
+  // Message IDs increase without gaps in each queue, because no two of these names share an ID counter.
   return ['default', ...['a', 'b', 'c'].slice(0, dice.pick([0, 0, 1, 3]))];
 }
 
-/** Draws the caches of a seed, from a source of their own. */
+/** Generates the cache settings of a seed, from their own random stream. */
 export function drawCaches(dice: Dice): Pick<SeedConfig, 'cache' | 'caches'> {
-  // So few lines that some have to be evicted, and so few keys that all clients want the same ones.
+  // Use few cache lines to force evictions, and few keys to force contention between clients.
   const lines_max = dice.pick([1, 2, 50_000]);
   const flush_ms = dice.pick([20, 300, 1000, 5000]);
   return {
@@ -240,7 +257,7 @@ export function drawCaches(dice: Dice): Pick<SeedConfig, 'cache' | 'caches'> {
   };
 }
 
-/** Adds faults for seeds whose clients use caches. */
+/** Returns a seed's fault list and fault interval, adjusted for the cache workload. */
 export function addCacheFaults({ faults, faultInterval_ms }: Pick<SeedConfig, 'faults' | 'faultInterval_ms'>) {
   const weight = Math.floor(faults.length * CACHE_FAULT_RATIO);
   const extraFaults = Object.keys({ ...CACHE_FAULTS, ...SHUTDOWN_FAULTS }).flatMap((name) =>
@@ -252,33 +269,39 @@ export function addCacheFaults({ faults, faultInterval_ms }: Pick<SeedConfig, 'f
   };
 }
 
-/** Range of the errors of right clocks, ms: they are wrong by at most half of this. */
+/**
+ * Width of the range of errors of healthy wall clocks, in ms. The error is at most half of this in either direction.
+ */
 const HEALTHY_CLOCK_RANGE_MS = 100;
-/** The share of seeds in which clocks are set and all nodes are stopped for hours; and how many such faults there are for each other one. */
+/** Share of seeds with wall-clock faults and outages of several hours. */
 const CLOCK_FAULT_SEED_SHARE = 0.25;
 const CLOCK_FAULT_RATIO = 0.3;
 
-/** Draws the clocks of a seed, from a source of their own. */
+/** Generates the wall-clock settings and faults of a seed, from their own random stream. */
 export function drawWallClocks(dice: Dice, config: Omit<SeedConfig, keyof WallClockConfig>): SeedConfig {
   const { ids, copies, faults } = config;
-  // With two replicas nobody could tell which clock is wrong.
+  // With two replicas, a Raft group could not determine which clock is wrong.
   const wrongClockNode = ids.length >= 3 && copies >= 3 && dice.happens(0.5) ? `n${1 + dice.below(ids.length)}` : '';
   const names = Object.keys(WALL_CLOCK_FAULTS) as [keyof typeof WALL_CLOCK_FAULTS];
   const extraFaults = Array.from({ length: Math.ceil(faults.length * CLOCK_FAULT_RATIO) }, () => dice.pick(names));
   return {
     ...config,
     astray: wrongClockNode,
-    // While a member is away, its clock goes on by the clock of the node that has read it. If that one were fast by 5 %, two clocks would soon be wrong.
+    // Disable drift if one clock can be wrong. A node extrapolates an absent member's clock with its own, so a drift of
+    // 5 % would soon make two clocks wrong.
     clock: wrongClockNode === '' ? config.clock : () => ({ ...config.clock(), rate: 1 }),
     wrong_ms: () => (dice.fraction() - 0.5) * HEALTHY_CLOCK_RANGE_MS,
     faults: new Set(faults).size < 2 || !dice.happens(CLOCK_FAULT_SEED_SHARE) ? faults : [...faults, ...extraFaults],
   };
 }
 
-/** The share of seeds that compare replicas. In the others, no digest entry hides that an idle leader misses a timer. */
+/**
+ * Share of seeds that compare replicas periodically. The others have no digest entries, which could hide a timer that
+ * an idle leader misses.
+ */
 const COMPARISON_SEED_SHARE = 0.6;
 
-/** Draws the interval between comparisons of replicas, ms, from a source of its own. */
+/** Chooses the interval between replica comparisons, in ms, from its own random stream. 0 disables them. */
 export function drawComparisonInterval(dice: Dice): number {
   return dice.happens(COMPARISON_SEED_SHARE) ? dice.pick([2000, 5000, 10_000]) : 0;
 }
@@ -295,7 +318,7 @@ function drawLocks(dice: Dice): LockWorkloadConfig {
   };
 }
 
-/** Settings that are being drawn. */
+/** A mutable subset of the Raft settings. */
 type RaftOverrides = { -readonly [Name in keyof RaftSettings]?: RaftSettings[Name] };
 
 function drawRaftTimeouts(dice: Dice): RaftOverrides {
@@ -303,12 +326,12 @@ function drawRaftTimeouts(dice: Dice): RaftOverrides {
     {},
     {},
     { election_ms: 400, heartbeat_ms: 60 },
-    // Elections collide, and messages of old terms arrive in the middle of new ones.
+    // With such short timeouts, elections collide and messages of old terms arrive during new ones.
     { election_ms: 150, heartbeat_ms: 40 },
   ]);
 }
 
-// Low limits, so that they are reached.
+// Chooses low Raft size limits, so that runs actually reach them.
 function drawRaftLimits(dice: Dice): RaftOverrides {
   return {
     ...(dice.happens(0.3) && { appends_in_flight_max: 1 + dice.below(2) }),
@@ -319,7 +342,7 @@ function drawRaftLimits(dice: Dice): RaftOverrides {
   };
 }
 
-// Runs a second when each append waits for the answer to the last one: there and back, and a sync.
+// Estimates the replication rate in entry batches per second, if each append takes a round trip and a sync.
 function estimateBatchesPerSecond({
   raft,
   delay_ms,
@@ -336,13 +359,14 @@ function drawFrameFaults(dice: Dice): FrameFaults {
 }
 
 function drawBaseFaults(dice: Dice, corruptibleNode: string): FaultName[] {
-  // Some seeds have only one kind of fault. There, hardly any call is left without an answer, so no unknown call can explain away what is missing.
+  // Some seeds have only one kind of fault. Almost every call then gets a response, so calls with unknown outcomes
+  // cannot mask lost data.
   if (dice.happens(0.12))
     return [dice.pick(['kill -9', 'stop', 'pause', 'client stands still', 'client alone', 'client alone'])];
   return drawWeightedFaults(dice, BASE_FAULT_NAMES, corruptibleNode);
 }
 
-// Seeds with few faults, or with only one kind, get none of the later ones.
+// Seeds with fewer than two kinds of base fault get none of the faults that were added later.
 function drawAddedFaults(
   dice: Dice,
   { faults, corruptibleNode }: Pick<SeedConfig, 'faults' | 'corruptibleNode'>,

@@ -1,9 +1,9 @@
-/** Adds up the results of seeds, and reports them. */
+/** Sums the results of seeds, and formats the totals. */
 import type { SeedOutcome } from './pool.js';
 
 const MS_PER_HOUR = 3_600_000;
 
-/** Sums over all seeds that kept every promise. Void ones, and those that broke a promise, are only counted. */
+/** Totals of a set of seeds. Inconclusive (`void`) and failed seeds are counted, but excluded from the other sums. */
 export interface SeedTotals {
   readonly seeds: number;
   readonly void: number;
@@ -47,7 +47,7 @@ export class SeedTally {
   }
 }
 
-/** The totals of several runs together. */
+/** Adds up the totals of several runs. */
 export function sumTotals(all: readonly SeedTotals[]): SeedTotals {
   const faults: Record<string, number> = {};
   for (const totals of all)
@@ -64,7 +64,7 @@ export function sumTotals(all: readonly SeedTotals[]): SeedTotals {
   };
 }
 
-/** The totals as lines for people. */
+/** Formats the totals as human-readable lines. */
 export function formatTotals(totals: SeedTotals): string[] {
   const { seeds, failed, simulated_hours, commands, succeeded, faults } = totals;
   const width = Math.max(0, ...Object.keys(faults).map((name) => name.length));

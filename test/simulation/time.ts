@@ -1,16 +1,21 @@
-/** Virtual time for a whole cluster: one queue of events, and for every process a clock of its own. A process can be killed, paused or slowed down. */
+/**
+ * Virtual time for a simulated cluster: one event queue, and a separate clock for each process. A process can be
+ * killed, paused or blocked.
+ */
 import type { Random, Scheduler, Timer } from '../../protocol/env.js';
 
-/** What wakes a process: one of its timers, or something from outside. */
+/** What wakes a process: one of its own timers, or external input. */
 type EventKind = 'timer' | 'input';
 
-/** A process's clock compared with true time: it begins at `offset` ms, and advances by `rate` ms each millisecond. */
+/**
+ * A process's clock relative to true time: it starts at `offset` ms, and advances by `rate` ms per true millisecond.
+ */
 export interface ProcessClock {
   readonly rate: number;
   readonly offset: number;
 }
 
-/** Faster than any clock of a process, with a little reserve: clocks may be wrong by 5 %. */
+/** An upper bound on the rate of any process's clock: the maximum drift of 5 %, plus a margin. */
 export const FASTEST_CLOCK_RATE = 1.06;
 
 const TRUE_CLOCK: ProcessClock = { rate: 1, offset: 0 };
@@ -23,22 +28,25 @@ interface ScheduledEvent {
   readonly kind: EventKind;
 }
 
-/** A process. When it is killed, its events vanish; when it is paused, they wait. While it computes, only the events of its other threads happen. */
+/**
+ * A simulated process. Its events are dropped once it is killed, and are queued while it is paused. While its event
+ * loop is blocked, only its other threads run.
+ */
 export class SimulatedProcess implements Scheduler {
   readonly name: string;
-  /** True when the process uses promises: their reactions have to run before time goes on. */
+  /** True if the process uses promises, whose callbacks must run before simulated time advances. */
   usesPromises: boolean;
   readonly #time: SimulatedTime;
-  /** The rate and the first time of its clock. No two clocks need agree. */
+  /** The rate and offset of this process's clock, which can differ from every other clock. */
   readonly #clock: ProcessClock;
   alive = true;
-  /** True when its event loop does not run, because the process computes or is stopped. */
+  /** True while the event loop does not run, because it is blocked or the whole process is stopped. */
   paused = false;
-  /** True when the whole process is stopped. */
+  /** True while the whole process, including its threads, is stopped. */
   stopped = false;
-  /** How often its event loop was paused. */
+  /** Number of times that the event loop was blocked or stopped. */
   pauseCount = 0;
-  /** True time at which it last went on after a pause. */
+  /** True simulated time at which the process last resumed after a pause. */
   resumedAt = Number.NEGATIVE_INFINITY;
   readonly #threads: SimulatedProcess[] = [];
   #queuedTasks: { readonly task: () => void; readonly kind: EventKind; readonly source: object | null }[] = [];
@@ -62,14 +70,14 @@ export class SimulatedProcess implements Scheduler {
     this.#time.schedule(0, task, this);
   }
 
-  /** Adds a thread beside the event loop, with the same clock. */
+  /** Adds a thread that shares the process's clock, and keeps running while the event loop is blocked. */
   addThread(): SimulatedProcess {
     const thread = new SimulatedProcess(this.#time, this.name, false, this.#clock);
     this.#threads.push(thread);
     return thread;
   }
 
-  /** The process and its threads. */
+  /** This process and all its threads. */
   get allThreads(): readonly SimulatedProcess[] {
     return [this, ...this.#threads];
   }
@@ -87,13 +95,16 @@ export class SimulatedProcess implements Scheduler {
     for (const thread of this.#threads) thread.pause();
   }
 
-  /** Keeps its event loop busy. */
+  /** Blocks the event loop until `resume`, as CPU-bound code does. Other threads keep running. */
   blockEventLoop(): void {
     this.paused = true;
     this.pauseCount++;
   }
 
-  /** Goes on. What became due meanwhile happens now: expired timers before waiting input, as in a real event loop after a stall. */
+  /**
+   * Resumes the process and runs the queued events: expired timers before input, as a real event loop does after a
+   * stall.
+   */
   resume(): void {
     if (!this.paused) return;
     this.paused = false;
@@ -101,7 +112,7 @@ export class SimulatedProcess implements Scheduler {
     for (const thread of this.#threads) thread.resume();
     this.resumedAt = this.#time.now();
     const waiting = this.#queuedTasks.splice(0);
-    // Sockets are read one after the other, in an order that nobody can rely on.
+    // A real event loop reads sockets in an unspecified order, so alternate the order between pauses.
     const sources: (object | null)[] = [...new Set(waiting.map(({ source }) => source))];
     if (this.pauseCount % 2 === 0) sources.reverse();
     for (const { task, kind } of waiting) if (kind === 'timer') this.defer(task);
@@ -109,7 +120,10 @@ export class SimulatedProcess implements Scheduler {
       for (const { task, kind, source } of waiting) if (kind === 'input' && source === socket) this.defer(task);
   }
 
-  /** Runs a task now, keeps it for later, or drops it. Tasks of one `source` stay in order. */
+  /**
+   * Runs a task now, queues it if the process is paused, or drops it if it is dead. Tasks of one `source` stay in
+   * order.
+   */
   run(task: () => void, kind: EventKind = 'input', source: object | null = null): void {
     if (!this.alive) return;
     if (this.paused) {
@@ -122,23 +136,23 @@ export class SimulatedProcess implements Scheduler {
   }
 }
 
-/** The queue of all future events. The same seed gives the same order. */
+/** The virtual clock and the queue of all future events. Events that are due together run in insertion order. */
 export class SimulatedTime {
   #now = 0;
   #sequence = 0;
   readonly #heap: ScheduledEvent[] = [];
-  /** Events that have happened. */
+  /** Number of events that have run. */
   events = 0;
-  /** True when something has run that may have settled promises. */
+  /** True if a process that uses promises has run, so that promise callbacks may be pending. */
   hasPendingPromises = false;
-  /** Processes that have run since this list was last emptied. */
+  /** Processes that have run since this list was last cleared. */
   readonly activeProcesses: SimulatedProcess[] = [];
 
   now(): number {
     return this.#now;
   }
 
-  /** When the next event is due, or Infinity. */
+  /** The time at which the next event is due, or Infinity if there is none. */
   get nextDue(): number {
     return this.#heap[0]?.due ?? Number.POSITIVE_INFINITY;
   }
@@ -147,7 +161,7 @@ export class SimulatedTime {
     return new SimulatedProcess(this, name, usesPromises, clock);
   }
 
-  /** Adds an event. `process` null: it concerns the world, whichever processes are alive. */
+  /** Schedules a task. If `process` is null, the task belongs to the simulation, and no kill or pause affects it. */
   schedule(delay_ms: number, task: () => void, process: SimulatedProcess | null, kind: EventKind = 'input'): Timer {
     const event: ScheduledEvent = {
       due: this.#now + Math.max(0, delay_ms),
@@ -164,7 +178,7 @@ export class SimulatedTime {
     };
   }
 
-  /** Runs the next event; false when there is none until `until`. */
+  /** Runs the next event. If none is due by `until`, advances the time to `until` and returns false. */
   step(until: number): boolean {
     for (let first = this.#heap[0]; first !== undefined && first.due <= until; first = this.#heap[0]) {
       this.#pop();
@@ -213,7 +227,7 @@ export class SimulatedTime {
   }
 }
 
-/** A reproducible source of random numbers (splitmix32). */
+/** Returns a reproducible random number generator (splitmix32). */
 export function seededRandom(seed: number): Random {
   let state = seed >>> 0;
   return {

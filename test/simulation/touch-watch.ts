@@ -1,6 +1,6 @@
 /**
- * Checks that the leader of a shard hears the leader of `c`, unless there is no member that does and could take over. Otherwise ended sessions would be served
- * for as long as that lasts.
+ * Checks that a shard leader that has lost contact with the leader of the coordination group transfers its leadership,
+ * if another member can take over. Otherwise it would keep serving sessions that have ended.
  */
 
 import type { Node } from '../../node/node.js';
@@ -8,20 +8,29 @@ import { isVoter } from '../../node/raft/quorum.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import { InvariantViolation } from './promise.js';
 
-/** Longest time that a leader may be out of touch, in election timeouts: it has to be sure, and to find a transfer target. */
+/**
+ * Maximum time that a shard leader may stay isolated, in election timeouts. It needs time to detect that and to find a
+ * transfer target.
+ */
 const ISOLATED_ELECTION_TIMEOUTS_MAX = 10;
 
 export class IsolationChecker {
   readonly #election_ms: number;
   readonly #nodes = new Map<string, Node>();
-  /** "n1/s0": since when n1 should have transferred the shard, and when that was last checked, true ms. */
+  /**
+   * By `node/shard`: the true time since which the leader should have transferred the shard, and the time of the last
+   * check.
+   */
   readonly #isolatedSince = new Map<string, { readonly from: number; readonly checkedAt: number }>();
 
   constructor(election_ms: number) {
     this.#election_ms = election_ms;
   }
 
-  /** Checks a node that has done something. `now`: true time; `clock`: that of the node, ms. @throws BrokenPromise */
+  /**
+   * Checks the shards that a node leads. `now` is true time and `clock` is the node's time, in ms.
+   * @throws InvariantViolation
+   */
   checkNode(id: string, node: Node, now: number, clock: number): void {
     this.#nodes.set(id, node);
     const { coordination } = node.groups;
@@ -33,7 +42,7 @@ export class IsolationChecker {
         if (known !== undefined) this.#isolatedSince.delete(key);
         continue;
       }
-      // After a pause, a node gets the whole time again.
+      // If the node was paused since the last check, restart its time allowance.
       const from = known !== undefined && now - known.checkedAt < this.#election_ms / 2 ? known.from : now;
       this.#isolatedSince.set(key, { from, checkedAt: now });
       if (now - from > ISOLATED_ELECTION_TIMEOUTS_MAX * this.#election_ms)
@@ -43,7 +52,10 @@ export class IsolationChecker {
     }
   }
 
-  /** True when a member has the whole log of the shard, answers its leader, and hears the leader of `c`. */
+  /**
+   * True if some voter has the shard's committed log, responds to its leader, and knows the coordination group's
+   * leader.
+   */
   #hasTransferTarget({ raft }: Replica, coordination: Replica, clock: number): boolean {
     const { voters } = raft.view().configuration;
     const matches = raft.matchIndexes();

@@ -1,4 +1,7 @@
-/** Every turn costs processor time, even on an idle node. There is one only where something comes of what has arrived, and none for what is sent. */
+/**
+ * Tests the number of loop iterations per command, because each costs CPU time. Only input that has an effect may cause
+ * one.
+ */
 import { expect } from 'chai';
 import { startCluster } from './words.js';
 
@@ -17,8 +20,9 @@ describe("a node's main loop", () => {
     const before = iterationCounts();
     for (let i = 0; i < COMMAND_COUNT; i++) await cluster.result(client.queue().enqueue(i));
     const perCommand = iterationCounts().map((count, i) => Math.round((count - (before[i] ?? 0)) / COMMAND_COUNT));
-    // The leader has a turn for the command, and one for the disk that makes the majority. The follower that it counts on has one for the entry and one for its
-    // disk; the other one has these for several entries together.
+    // The leader runs one iteration for the command, and one for the disk write that completes the majority. Its
+    // preferred follower runs one for the entry and one for its own disk write. The other follower handles several
+    // entries per iteration.
     expect(perCommand).to.deep.equal([2, 1, 2]);
   });
 });

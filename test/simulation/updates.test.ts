@@ -1,6 +1,7 @@
 /**
- * What a lock alone cannot do, but its tokens can. Several clients read, change and write back the same data, each while it holds the lock, and some for longer
- * than they hold it. Without fencing some updates must be lost, or this test would show nothing.
+ * Tests that fencing tokens prevent the lost updates that a lock alone cannot. Several clients read, modify and write
+ * the same data under a lock, and some keep working after their hold has expired. Without fencing, updates must be
+ * lost, or the test would prove nothing.
  */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -14,21 +15,20 @@ import { drainQueue, startCluster } from './words.js';
 const SEED_COUNT = 15;
 const CLIENT_COUNT = 3;
 const ROUNDS = 5;
-/** The cluster ends each hold after this, ms; work under the lock takes up to three times as long. */
+/** Time limit of each lock hold, in ms. Work under the lock takes up to three times as long. */
 const HOLD_MS = 400;
 const WORK_MS_MAX = 1200;
-/** Time after which all clients are done, ms. */
+/** Timeout for all clients to finish, in ms. */
 const RUN_TIMEOUT_MS = 120_000;
 
-/** The result of a run. */
 interface UpdateCounts {
-  /** Updates of the cell that were overwritten unseen, and all updates. */
+  /** The number of counter updates that were overwritten, out of `updates`. */
   lost: number;
   updates: number;
-  /** Messages that do not say how many were before them, and all messages. */
+  /** The number of messages whose body is not their position in the queue, out of `messages`. */
   misplaced: number;
   messages: number;
-  /** How often a client was refused. */
+  /** The number of requests that were rejected because of a stale fencing token. */
   refused: number;
 }
 
@@ -54,7 +54,10 @@ async function runSeed(seed: number, fenced: boolean): Promise<UpdateCounts> {
   return { lost, updates, misplaced, messages: bodies.length, refused: rejected + counter.rejectedCount };
 }
 
-/** Updates the cell and the queue again and again, without checking whether it still holds the lock. Returns how often it was refused. */
+/**
+ * Repeatedly updates the counter and the queue without checking that the lock is still held. Returns the number of
+ * FENCED errors.
+ */
 async function runClient(
   cluster: SimulatedCluster,
   dice: Dice,

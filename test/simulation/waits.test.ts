@@ -1,4 +1,7 @@
-/** A dequeue that waits: its place in the line survives changes of the leader and crashes, its outcome comes exactly once, and it can be given up. */
+/**
+ * Tests blocking dequeues: a waiter keeps its position across leader changes and crashes, gets its result exactly once,
+ * and can be aborted.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -27,11 +30,11 @@ describe('a blocking dequeue', () => {
 
   const hasWaiters = () => {
     const leader = cluster.leaders('s0')[0];
-    // In these tests, only a waiting command makes anything due.
+    // In these tests, only a waiting command gives the state machine a deadline.
     return leader !== undefined && Number.isFinite(cluster.replica(leader, 's0')?.machine.deadline() ?? Infinity);
   };
 
-  /** Starts a dequeue, and resolves when it waits in the line. */
+  /** Starts a blocking dequeue, and resolves once it is in the wait queue. */
   async function startWaiting(
     options: { wait_ms?: number; signal?: AbortSignal } = {},
   ): Promise<{ call: Promise<unknown> }> {
@@ -85,7 +88,7 @@ describe('a blocking dequeue', () => {
     cluster.network.block('n1', 'consumer');
     await enqueue('once');
     await cluster.advance(200);
-    // What is on its way to the consumer is lost with the connection.
+    // Data in flight to the consumer is lost with the connection.
     cluster.network.reset('n1', 'consumer');
     cluster.heal();
     expect(await cluster.result(call)).to.equal('once');

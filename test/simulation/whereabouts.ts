@@ -1,4 +1,7 @@
-/** Where everything has to be once no member joins or leaves any more: on the members, with the wanted number of replicas, and evenly spread. */
+/**
+ * Checks of replica placement: whether a set of nodes is a quorum of every Raft group, and whether replicas have
+ * reached their target count and an even spread.
+ */
 import { isQuorum } from '../../node/raft/quorum.js';
 import type { Member } from '../../node/services/cluster/members.js';
 import { hasZoneChoice } from '../../node/shards/assignment.js';
@@ -7,12 +10,12 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { domainSizes, spreadEvenly } from '../../protocol/replication.js';
 import type { SimulatedCluster } from './cluster.js';
 
-/** A node may have at most this many times the mean number of replicas, rounded up. */
+/** Maximum ratio of a node's replica count to the mean. The resulting limit is rounded up. */
 const LOAD_RATIO_MAX = 1.25;
 
 /**
- * True when every group can go on with these nodes alone, even with the members that it may be changing to: a leader that has just heard of a node may give it
- * a vote when that node is already gone.
+ * True if the nodes that `has` selects are a quorum of every Raft group, in both its current and its target
+ * configuration. The target matters because a leader can promote a node that has just died.
  */
 export function hasQuorumInAllGroups(cluster: SimulatedCluster, has: (id: string) => boolean): boolean {
   return cluster.groups.every((group) => {
@@ -22,14 +25,14 @@ export function hasQuorumInAllGroups(cluster: SimulatedCluster, has: (id: string
   });
 }
 
-/** True when every group can go on with these nodes alone after a member has left. */
+/** True if the nodes that `has` selects will be a quorum of every Raft group after the member `leaving` has left. */
 export function hasQuorumAfterLeave(cluster: SimulatedCluster, leaving: string, has: (id: string) => boolean): boolean {
   const { map } = cluster;
   if (map === undefined) return false;
   const staying = [...map.members()].filter(({ id, state }) => state === 'member' && id !== leaving);
   return cluster.groups.every((group) => {
     const { replicas = [] } = map.placement(group) ?? {};
-    // The shard gets a replica on a node that is up; in the worst case, on one that it may have to do without.
+    // The shard's new replica goes to a running node. Assume the worst case: a node that `has` does not select.
     const rank = (id: string) => (replicas.includes(id) ? 0 : cluster.isRetired(id) ? 3 : has(id) ? 2 : 1);
     const candidates = staying.map(({ id }) => id).sort((a, b) => rank(a) - rank(b));
     const voters =
@@ -38,7 +41,7 @@ export function hasQuorumAfterLeave(cluster: SimulatedCluster, leaving: string, 
   });
 }
 
-/** The wanted voters of a group, according to the map; none when there is no map. */
+/** Returns a Raft group's target voters according to the cluster map, or none if there is no map. */
 function targetVoters(cluster: SimulatedCluster, group: string): readonly string[] {
   const { map } = cluster;
   if (map === undefined) return [];
@@ -49,7 +52,7 @@ function targetVoters(cluster: SimulatedCluster, group: string): readonly string
   );
 }
 
-/** The wanted voters of `c` with these members. */
+/** Returns the target voters of the coordination group for the given members. */
 function targetCoordinationVoters(cluster: SimulatedCluster, members: readonly Member[]): readonly string[] {
   return chooseVoters(
     members.map(({ id, since }) => ({ id, since, isUp: cluster.isUp(id), isLost: false })),
@@ -59,7 +62,10 @@ function targetCoordinationVoters(cluster: SimulatedCluster, members: readonly M
   );
 }
 
-/** What is not where it should be, in words; '' when everything is. `copies`: wanted replicas of each shard. */
+/**
+ * Describes the first deviation from the target placement, or returns '' if there is none. `copies` is the replication
+ * factor.
+ */
 export function findPlacementProblem(cluster: SimulatedCluster, copies: number): string {
   const { map } = cluster;
   if (map === undefined) return 'no node has the cluster map';
@@ -84,7 +90,8 @@ export function findPlacementProblem(cluster: SimulatedCluster, copies: number):
   if (loads.size > members.length) return `shards are on ${[...loads.keys()]}, but the members are ${members}`;
   const mean = (placements.length * Math.min(copies, members.length)) / members.length;
   const [overloaded] = [...loads].filter(([, load]) => load > Math.ceil(LOAD_RATIO_MAX * mean));
-  // The nodes of a small zone must take more than their share.
+  // Skip the load check if zones constrain the placement, because the nodes of a small zone must take more than their
+  // share.
   if (overloaded !== undefined && !hasZoneChoice(members, zoneOf))
     return `${overloaded[0]} has ${overloaded[1]} replicas, but the mean is ${mean}`;
   const [leaving] = all.filter(({ state }) => state === 'leaving');
@@ -101,8 +108,8 @@ export function findPlacementProblem(cluster: SimulatedCluster, copies: number):
 }
 
 /**
- * False for a node that was away until all members that it knew had left: nobody can tell it that it was removed. A new node asks the members that it was told
- * of.
+ * False if all members that the node knew have left, so that no member can notify it of its removal. True for a new
+ * node, which contacts its configured addresses.
  */
 function knowsAnyMember(cluster: SimulatedCluster, id: string, members: readonly string[]): boolean {
   const identity = cluster.machine(id).identity();

@@ -1,4 +1,6 @@
-/** Helpers for the named scenarios: a running cluster, leaders where a test wants them, load, and strangers. */
+/**
+ * Helpers for scripted simulator tests: starting a cluster, placing leaders, generating load and sending raw messages.
+ */
 import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { type Connection, dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -7,16 +9,16 @@ import { hello } from '../unit/greetings.js';
 import { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
 
-/** Longest time that a healthy cluster may take for anything, ms. */
+/** Maximum time that a healthy cluster may take for any step of a test, in ms. */
 export const STEP_TIMEOUT_MS = 10_000;
 
-/** Segments and budgets so small that old log is removed every few seconds. */
+/** Segment size and budgets so small that the log is compacted every few seconds. */
 export const SMALL_BUDGETS = {
   segment_bytes: 16 << 10,
   budgets: { memory_budget: 64 << 10, log_budget: 64 << 10 },
 } satisfies SimulationOptions;
 
-/** A cluster that was just bootstrapped, with n1 as the leader of both groups. */
+/** Bootstraps a cluster, and makes its first node the leader of the Raft groups `c` and `s0`. */
 export async function startCluster(options: SimulationOptions = {}, seed = 1): Promise<SimulatedCluster> {
   const cluster = new SimulatedCluster(seed, options);
   cluster.start(...cluster.ids);
@@ -24,25 +26,28 @@ export async function startCluster(options: SimulationOptions = {}, seed = 1): P
   return cluster;
 }
 
-/** The members on the map, for example 'n1,n2,n3'. */
+/** Returns the members in the cluster map, for example 'n1,n2,n3'. */
 export function membersOf(cluster: SimulatedCluster): string {
   return [...(cluster.map?.members() ?? [])].map(({ id }) => id).join();
 }
 
-/** The leader of a group; '' while none is settled. A leader that was paused may still believe that it leads, so the one of the latest term counts. */
+/**
+ * Returns the established leader of a Raft group, or ''. A paused former leader can still consider itself leader, so
+ * the highest term wins.
+ */
 export function leaderOf(cluster: SimulatedCluster, group = 's0'): string {
   const term = (id: string) => cluster.replica(id, group)?.raft.term ?? 0;
   const settled = cluster.leaders(group).filter((id) => cluster.replica(id, group)?.raft.isEstablishedLeader === true);
   return settled.sort((a, b) => term(b) - term(a))[0] ?? '';
 }
 
-/** Waits for a leader of the group other than `not`, and returns it. */
+/** Waits until the Raft group has a leader other than `excluded`, and returns it. */
 export async function waitForLeader(cluster: SimulatedCluster, group = 's0', excluded = ''): Promise<string> {
   await cluster.until(() => ![excluded, ''].includes(leaderOf(cluster, group)), STEP_TIMEOUT_MS);
   return leaderOf(cluster, group);
 }
 
-/** Makes `id` the leader of these groups. */
+/** Transfers the leadership of the given Raft groups to node `id`. */
 export async function makeLeader(cluster: SimulatedCluster, id: string, ...groups: readonly string[]): Promise<void> {
   for (const group of groups) {
     const leader = await waitForLeader(cluster, group);
@@ -54,13 +59,16 @@ export async function makeLeader(cluster: SimulatedCluster, id: string, ...group
   }
 }
 
-/** Waits until every node has applied the same entries of `group`; true when they have the same state. */
+/** Waits until all running members have applied the same entries of `group`. Returns true if their states are equal. */
 export async function waitForConvergence(cluster: SimulatedCluster, group = 's0'): Promise<boolean> {
   await cluster.until(() => cluster.convergedIndex(group) !== null, STEP_TIMEOUT_MS);
   return new Set(cluster.fingerprints(group)).size === 1;
 }
 
-/** Produces load until all running nodes have removed the log that `id`, which is away, would need. */
+/**
+ * Runs the load until all other running nodes have compacted their logs past `last`, so that node `id` needs a
+ * snapshot.
+ */
 export async function runUntilCompacted(
   cluster: SimulatedCluster,
   load: EnqueueLoad,
@@ -73,7 +81,7 @@ export async function runUntilCompacted(
     await load.waitForAcks(20);
 }
 
-/** The error with which a call ends. */
+/** Waits for a call that must fail, and returns its error. */
 export async function expectFailure(cluster: SimulatedCluster, call: Promise<unknown>): Promise<ConcordError> {
   try {
     await cluster.result(call);
@@ -84,7 +92,7 @@ export async function expectFailure(cluster: SimulatedCluster, call: Promise<unk
   throw new Error('expected an error');
 }
 
-/** Takes all messages out of the queue. */
+/** Dequeues all messages, and returns their bodies. */
 export async function drainQueue(cluster: SimulatedCluster, queue: Queue): Promise<unknown[]> {
   const bodies: unknown[] = [];
   for (;;) {
@@ -94,7 +102,7 @@ export async function drainQueue(cluster: SimulatedCluster, queue: Queue): Promi
   }
 }
 
-/** Enqueues numbers, a few at a time, until it is stopped. */
+/** Background load that enqueues consecutive numbers, a few at a time, until it is stopped. */
 export class EnqueueLoad {
   readonly acknowledged: number[] = [];
   readonly failures: ConcordError[] = [];
@@ -111,12 +119,12 @@ export class EnqueueLoad {
     for (let i = 0; i < depth; i++) void this.#write(pause_ms);
   }
 
-  /** How many numbers were sent, answered or not. */
+  /** Number of enqueues that were started, whatever their outcome. */
   get sent(): number {
     return this.#nextNumber;
   }
 
-  /** Waits until `count` more commands are acknowledged. */
+  /** Waits until `count` more enqueues have been acknowledged. */
   async waitForAcks(count = 50): Promise<void> {
     const target = this.acknowledged.length + count;
     await this.#cluster.until(() => this.acknowledged.length >= target, STEP_TIMEOUT_MS);
@@ -146,7 +154,7 @@ export class EnqueueLoad {
   }
 }
 
-/** A cluster at work under n1: a client that keeps enqueuing numbers, and the present term. */
+/** A cluster led by n1, a client that keeps enqueuing numbers, and the initial term of shard s0. */
 export interface LoadedCluster {
   readonly cluster: SimulatedCluster;
   readonly client: Cluster;
@@ -154,7 +162,7 @@ export interface LoadedCluster {
   readonly term: number | undefined;
 }
 
-/** A running cluster, once its load flows. */
+/** Starts a cluster with background load, and waits for the first 20 acknowledgements. */
 export async function startClusterUnderLoad(): Promise<LoadedCluster> {
   const cluster = await startCluster();
   const client = await cluster.result(cluster.client('a'));
@@ -163,7 +171,7 @@ export async function startClusterUnderLoad(): Promise<LoadedCluster> {
   return { cluster, client, load, term: cluster.replica('n1', 's0')?.raft.term };
 }
 
-/** A program that speaks the protocol by hand: it can send any message, and keeps everything that it receives. */
+/** A raw protocol client, which can send any message and records all messages that it receives. */
 export class RawClient {
   readonly received: Message[] = [];
   closeReason = '';
@@ -192,7 +200,7 @@ export class RawClient {
     this.#connection.send(message);
   }
 
-  /** Sends a request, and waits for its answer. */
+  /** Sends a request, and waits for its response. */
   async request(message: Message & { readonly correlation: number }): Promise<Message> {
     this.send(message);
     const { correlation } = message;

@@ -1,48 +1,53 @@
-/** A client that produces and works: it acknowledges, fails, releases, rejects and forgets messages, and records everything. */
+/**
+ * A client that produces and consumes jobs. It randomly acks, nacks, releases, rejects or abandons them, and records
+ * every action.
+ */
 import { visibilityFor, type WorkerTask } from '../../protocol/client/queues/task.js';
 import type { CallOptions, Cluster, Message, Task } from '../../protocol/client/types.js';
 import type { Dice } from './swarm.js';
 import type { DeliveryRecord, ProduceRecord, RequestOutcome, WorkerAction } from './work-judge.js';
 import type { JobJournalLine } from './work-record.js';
 
-/** Queues, each with another one for the results of its messages, in the same shard. */
+/** The job queues. Each has a follow-up queue in the same shard, listed in `FOLLOW_UP_QUEUES`. */
 export const JOB_QUEUES = ['jobs{a}', 'mail{b}'] as const;
 const FOLLOW_UP_QUEUES: Readonly<Record<string, string>> = { 'jobs{a}': 'done{a}', 'mail{b}': 'sent{b}' };
 export const ALL_QUEUES = [...JOB_QUEUES, ...Object.values(FOLLOW_UP_QUEUES)];
 
-/** The time-out of a call is between these two, ms. */
+/** Range of the random timeout of a call, in ms. */
 const TIMEOUT_MS_MIN = 300;
 const TIMEOUT_MS_MAX = 6000;
-/** Time-out of a patient call, ms: longer than any fault lasts. */
+/** Timeout of a call that must succeed, in ms. It is longer than any fault lasts. */
 const LONG_TIMEOUT_MS = 400_000;
-/** Longest duration of calls that the library makes by itself, ms: an acknowledgement waits for the one before. */
+/**
+ * Maximum duration of an ack, nack, extend or reject, in ms. It is long because each ack waits for the previous one.
+ */
 const SETTLE_MS_MAX = 100_000;
-/** How long a message belongs to a worker, ms: mostly longer than it takes to handle it. */
+/** Visibility timeouts to choose from, in ms. Most are longer than a handler takes. */
 const VISIBILITY_TIMEOUTS_MS = [300, 2000, 2000, 10_000] as const;
 const HANDLING_MS_MAX = 1500;
-/** An expiry after this time is never reached in a run. */
+/** A message expiry that no run is long enough to reach, in ms. */
 const UNREACHED_EXPIRY_MS = 10_000_000;
-/** Number of dedup ids that producers use. */
+/** Number of distinct deduplication IDs that producers use. */
 const DEDUP_ID_COUNT = 50;
 
-/** A worker that handles a message with this in its body dies. */
+/** Marks the body of a poison message, which kills any worker that handles it. */
 const POISON_MARKER = '!';
 const POISON_DELAY_MS_MAX = 500;
 
-/** What a client needs from the simulation. */
+/** What a `JobClient` needs from the simulator or the soak test that runs it. */
 export interface JobClientEnvironment {
   readonly dice: Dice;
-  /** True when the next produced message shall kill its workers. */
+  /** Returns true if the next message to be produced should be a poison message. */
   shouldPoison(): boolean;
-  /** Ends the process of that client. */
+  /** Kills the client's process. */
   killClient(client: Cluster): void;
-  /** Most bytes of a body. */
+  /** Maximum size of a message body. */
   readonly body_bytes: number;
-  /** The time, ms. No two calls return the same. */
+  /** Returns the current time in ms. No two calls return the same value. */
   now(): number;
   write(line: JobJournalLine): void;
   sleep(ms: number): Promise<void>;
-  /** Runs a call, and calls `ended` as soon as it has ended. `time_ms`: the longest time that it may take. */
+  /** Runs a call, and passes its outcome to `onOutcome` as soon as it ends. Returns 'ok' or the error code. */
   call(
     spec: JobCallSpec,
     run: () => Promise<unknown>,
@@ -54,14 +59,14 @@ export interface JobCallSpec {
   readonly client: Cluster;
   readonly description: string;
   readonly time_ms: number;
-  /** True when the time-out is longer than any fault lasts, so that the call has to succeed. */
+  /** True if the timeout is longer than any fault lasts, so that the call must succeed. */
   readonly mustSucceed: boolean;
 }
 
-/** The row of something that was requested, so that its outcome can be recorded. */
+/** Identifies the journal row in which the outcome of a request is recorded. */
 type JournalRowId = Pick<JobJournalLine, 'table' | 'key'>;
 
-/** What a worker can do with a message. */
+/** The methods with which a worker settles or extends a message. */
 type MessageActions = Pick<Message<string>, 'ack' | 'nack' | 'extend' | 'reject'>;
 
 export class JobClient {
@@ -69,13 +74,13 @@ export class JobClient {
   readonly #env: JobClientEnvironment;
   #keyCount = 0;
 
-  /** The name of the client must be unique. */
+  /** The client's ID must be unique, because it prefixes the journal keys. */
   constructor(client: Cluster, env: JobClientEnvironment) {
     this.#client = client;
     this.#env = env;
   }
 
-  /** Does something at random. Resolves when it is done. */
+  /** Performs one random action: produces, consumes, runs a worker or redrives. */
   async runRandomAction(): Promise<void> {
     const { dice } = this.#env;
     const queue = dice.pick(JOB_QUEUES);
@@ -89,13 +94,14 @@ export class JobClient {
     else await this.redrive(queue, timeout_ms);
   }
 
-  /** Produces messages. Returns 'ok' or the code of the error. */
+  /** Produces one or several messages with random options. Returns 'ok' or the error code. */
   async produce(queue: string, timeout_ms: number, mustSucceed: boolean): Promise<string> {
     const { dice } = this.#env;
     const delay_ms = dice.happens(0.2) ? dice.below(3000) : 0;
     const expire_ms = dice.happens(0.1) ? dice.pick([500, 3000, UNREACHED_EXPIRY_MS]) : 0;
     const priority = dice.pick([4, 4, 4, 0, 9]);
-    // A message that may have expired gets no dedup id: another producer would be told that it is there.
+    // A message that can expire gets no deduplication ID, because a later duplicate would be acknowledged although the
+    // message is gone.
     const hasDedupId = expire_ms === 0 && dice.happens(0.15);
     const ids = new Map<string, string>();
     for (let count = dice.pick([1, 1, 1, 5]); count > 0; count--) {
@@ -112,7 +118,7 @@ export class JobClient {
     });
   }
 
-  /** Takes the messages that there are, and acknowledges them. Returns their number. */
+  /** Consumes and acks up to 1,000 ready messages, and returns their number. */
   async consumeAndAck(queue: string, timeout_ms: number): Promise<number> {
     const deliveries = await this.#consumeRecorded(queue, { n: 1000, visibility_ms: timeout_ms }, { timeout_ms });
     await Promise.all(deliveries.map(([{ ack }]) => ack()));
@@ -127,7 +133,7 @@ export class JobClient {
     });
   }
 
-  /** Limits how many messages of a queue may be taken at once. */
+  /** Sets the maximum number of messages of a queue that can be in flight. */
   async setConcurrency(queue: string, most: number): Promise<void> {
     const options = { queue, timeout_ms: TIMEOUT_MS_MAX };
     await this.#call({ description: `set ${queue} concurrency=${most}`, time_ms: TIMEOUT_MS_MAX }, [], async () => {
@@ -137,7 +143,7 @@ export class JobClient {
     });
   }
 
-  /** Takes some messages, and settles each of them or forgets it. */
+  /** Consumes a few messages, and settles or abandons each of them. */
   async #consume(queue: string, timeout_ms: number): Promise<void> {
     const { dice, sleep } = this.#env;
     const settings = {
@@ -154,7 +160,7 @@ export class JobClient {
       deliveries.map(async ([message, body]) => {
         if (body.includes(POISON_MARKER)) await this.#crash();
         await sleep(dice.between(0, HANDLING_MS_MAX));
-        // The outcome has been recorded already.
+        // Ignore the error, because the outcome is already in the journal.
         await this.#settle(message, queue).catch(() => undefined);
       }),
     );
@@ -180,7 +186,7 @@ export class JobClient {
     return undefined;
   }
 
-  /** Takes messages, and records everything that is done with them. */
+  /** Consumes messages, and wraps them so that every action on them is recorded. */
   async #consumeRecorded(
     queue: string,
     settings: { readonly n: number; readonly wait_ms?: number; readonly visibility_ms: number },
@@ -198,13 +204,13 @@ export class JobClient {
     return deliveries;
   }
 
-  /** Runs a worker of the library for a while. */
+  /** Runs the client library's queue worker for a random duration. */
   async #runWorker(queue: string): Promise<void> {
     const { dice, now, sleep } = this.#env;
     const limit_ms = dice.pick([0, 0, 1000, 3000]);
     const visibility_ms = visibilityFor(limit_ms);
     const startedAt = now();
-    /** Messages of one answer are handled together, and were requested after the last answer. */
+    /** The messages of one response are handled in the same tick, and were requested after the previous response. */
     let [asked, respondedAt] = [startedAt, startedAt];
     let isSameResponse = false;
     const handle = async (message: string, task: Task<string>) => {
@@ -219,12 +225,12 @@ export class JobClient {
       if (dice.happens(0.1)) throw new Error('simulated handler failure');
     };
     const signal = this.#abortAfter(dice.between(100, 10_000));
-    // A simulated process gets no signals, and its workers may never end.
+    // Disable signal handlers, because a simulated process gets no signals and its workers may never end.
     const options = { concurrency: dice.pick([1, 4]), signal, signals: false, drain_ms: 1000, onFailure: () => {} };
     await this.#client.queue<string>(queue).work(handle, limit_ms === 0 ? options : { ...options, limit_ms });
   }
 
-  /** The process dies soon, so this never returns. */
+  /** Kills the client's process after a short delay. The returned promise never settles. */
   async #crash(): Promise<void> {
     const { dice, killClient, sleep } = this.#env;
     await sleep(dice.between(0, POISON_DELAY_MS_MAX));
@@ -232,7 +238,9 @@ export class JobClient {
     await new Promise(() => {});
   }
 
-  /** Wraps the functions of a message, so that everything that the client or the library does with it is recorded. */
+  /**
+   * Records a delivery, and wraps the message's methods so that every call by the client or the library is recorded.
+   */
   #recordDelivery(queue: string, message: Message<string>, asked: number, visibility_ms: number): MessageActions {
     const { now, write } = this.#env;
     const { clientId: worker, session } = this.#client;
@@ -292,7 +300,7 @@ export class JobClient {
     return body;
   }
 
-  /** Makes a call, and records its outcome for all `rows`. */
+  /** Makes a call, and records its outcome in all `rows`. */
   #call(
     spec: Omit<JobCallSpec, 'client' | 'mustSucceed'> & { readonly mustSucceed?: boolean },
     rows: readonly JournalRowId[],

@@ -1,35 +1,39 @@
 /**
- * The judge of work queues. From what producers and workers requested and were told, it finds out whether a message was lost, came from nowhere, or came to a
- * worker while another one had it. It knows nothing about nodes: the only valid reasons are what workers did, time, and ends of sessions.
+ * Checks the history that producers and workers observed, for messages that were lost, never produced, or delivered to
+ * two workers concurrently. It knows nothing about nodes: only worker actions, timeouts and ended sessions can justify
+ * a redelivery.
  */
 
-/** How a request ended. Unknown: it may have been done, or may still be. */
+/** The outcome of a request. 'unknown' means that it may have taken effect, or still may. */
 export type RequestOutcome = 'ok' | 'refused' | 'unknown';
 
-/** A request, with the times at which it was made and answered, ms. No two times are the same. Infinity: there was no answer. */
+/**
+ * A request with its start time and its response time, in ms. All times are distinct, and the response time is Infinity
+ * if there was no response.
+ */
 interface TimedRequest {
   readonly asked: number;
   told: number;
   ending: RequestOutcome;
 }
 
-/** A message that a producer wanted to produce. */
+/** A request to produce one message, and its outcome. */
 export interface ProduceRecord extends TimedRequest {
   readonly queue: string;
-  /** Every body is unique. */
+  /** The message body, which is unique within a run. */
   readonly body: string;
   readonly priority: number;
   readonly delay_ms: number;
-  /** 0: the message never expires. */
+  /** Time after which the message expires, in ms, or 0 for never. */
   readonly expire_ms: number;
-  /** '' when it has none. */
+  /** The deduplication ID, or '' if the message has none. */
   readonly dedup: string;
-  /** Undefined when no answer told it, for example when an acknowledgement has produced the message. */
+  /** The message ID, or undefined if no response reported it, for example for the follow-up message of an ack. */
   id?: number;
   duplicate?: boolean;
 }
 
-/** A message, as a worker got it. */
+/** One delivery of a message, as the worker observed it. */
 export interface DeliveryRecord {
   readonly queue: string;
   readonly id: number;
@@ -38,65 +42,74 @@ export interface DeliveryRecord {
   readonly failures: number;
   readonly worker: string;
   readonly session: number;
-  /** The message was given out between these two times. */
+  /** When the worker sent its consume request. The delivery happened between this time and the time of the response. */
   readonly asked: number;
   readonly told: number;
-  /** How long it belongs to the worker. */
+  /** The visibility timeout of the delivery. */
   readonly visibility_ms: number;
 }
 
-/** What a worker did with a message. */
+/** A worker's ack, nack, release, extend or reject of a delivery, and its outcome. */
 export interface WorkerAction extends TimedRequest {
   readonly what: 'ack' | 'nack' | 'release' | 'extend' | 'reject';
   readonly of: DeliveryRecord;
-  /** For `extend`, how much longer the message belongs to the worker; for `nack` and `release`, the delay until it is ready again, null when none was given. */
+  /**
+   * For `extend`, the new visibility timeout. For `nack` and `release`, the redelivery delay, or null if none was
+   * given.
+   */
   readonly ms: number | null;
-  /** The code of a refusal. */
+  /** The error code, if the request failed. */
   code?: string;
-  /** For `ack`: true when the message was back in its queue, or gone. */
+  /** For `ack`: true if the message had already been requeued or removed. */
   late?: boolean;
-  /** Bodies of the messages that an `ack` produces. */
+  /** Bodies of the follow-up messages that an `ack` produces. */
   readonly effects: readonly string[];
 }
 
-/** Everything that is known of a run. */
+/** The recorded history of a run of producers and workers. */
 export interface JobHistory {
   readonly produces: readonly ProduceRecord[];
   readonly deliveries: readonly DeliveryRecord[];
   readonly actions: readonly WorkerAction[];
-  /** When dead messages were to be tried again. */
+  /** The requests to redrive dead letters, with their start times. */
   readonly redrives: readonly { readonly queue: string; readonly asked: number }[];
-  /** True when the session of a worker may have ended by that time, by itself or with its process. */
+  /** Returns true if a worker's session may have ended by the given time, by expiry or with its process. */
   readonly hasEnded: (session: number, by: number) => boolean;
-  /** Limits of messages that may be taken at once, with the time from which each holds. */
+  /** The concurrency limits of queues, each with the time from which it applies. */
   readonly limits: readonly { readonly queue: string; readonly most: number; readonly since: number }[];
-  /** Since when the shard of a queue has dates. With them came the rule that only a message which is to blame fails. Infinity: it has none. */
+  /**
+   * Returns the time since which a queue's shard has had wall-clock time, or Infinity. The same release introduced the
+   * rule that a worker's death counts as a failure only of a message that can have caused it.
+   */
   readonly hasWallTimeSince: (queue: string) => number;
-  /** When all queues were empty, at the end. */
+  /** The time at the end of the run at which all queues were empty. */
   readonly drainedAt: number;
-  /** The date at a moment, which goes on while all nodes are stopped. Default: they never were. */
+  /** Converts a time to wall-clock time, which also advances while all nodes are stopped. Default: no conversion. */
   readonly wallTimeAt?: (time: number) => number;
 }
 
-/** Why a message was given out again. */
+/** The reason for a redelivery. */
 export type RedeliveryCause = 'timeout' | 'nack' | 'release' | 'redriven' | 'session';
 
-/** The result. */
+/** The result of checking a job history. */
 export interface JobCheckResult {
-  /** Empty when all is well. */
+  /** Descriptions of the violated invariants. Empty if the history is valid. */
   readonly violations: readonly string[];
   readonly lost: number;
   readonly unexpected: number;
-  /** Messages that came to more than one worker, by the reason. */
+  /** Number of redeliveries, by cause. */
   readonly redeliveries: Readonly<Record<RedeliveryCause, number>>;
 }
 
-/** Unconfirmed deliveries do not count as failures, except when there are this many. */
+/** Number of deliveries of a message from which an unconfirmed delivery can count as a failure. */
 const UNCONFIRMED_DELIVERIES_MAX = 20;
 
-/** Clocks may be wrong by 5 %, and cluster time is never ahead of them. */
+/**
+ * Shortest true duration of a timeout, as a share of its nominal value. Clocks drift by up to 5 %, and cluster time
+ * never runs ahead of them.
+ */
 const SHORTEST_DURATION_RATIO = 0.94;
-/** Dates are right to a second: what is due at a date may happen this much too early, ms. */
+/** Maximum time by which a timed event can fire early, in ms, because wall-clock time is accurate only to a second. */
 const EARLY_MS_MAX = 1000;
 
 export function checkJobHistory(history: JobHistory): JobCheckResult {
@@ -107,7 +120,7 @@ class JobChecker {
   readonly #history: JobHistory;
   readonly #violations: string[] = [];
   readonly #producesByBody: ReadonlyMap<string, ProduceRecord>;
-  /** The deliveries of each message, by their numbers. */
+  /** The deliveries of each message, sorted by delivery number. */
   readonly #deliveries: ReadonlyMap<string, DeliveryRecord[]>;
   readonly #actionsByMessage: ReadonlyMap<string, WorkerAction[]>;
   readonly #redeliveries: Record<RedeliveryCause, number> = {
@@ -144,7 +157,7 @@ class JobChecker {
     };
   }
 
-  /** Checks that workers got only messages that were produced, unchanged, and not before they were due. */
+  /** Checks that workers received only messages that were produced, unchanged and not before they were due. */
   #checkProduced(): void {
     const ids = new Map<string, string>();
     for (const item of this.#history.deliveries) {
@@ -172,7 +185,7 @@ class JobChecker {
     }
   }
 
-  /** Checks that a message belongs to one worker at a time, and to none after it was acknowledged. */
+  /** Checks that a message is held by one worker at a time, and is not delivered after its ack. */
   #checkLifecycle(name: string, deliveries: readonly DeliveryRecord[]): void {
     const actions = this.#actionsByMessage.get(name) ?? [];
     for (const [i, item] of deliveries.entries()) {
@@ -201,7 +214,8 @@ class JobChecker {
   }
 
   /**
-   * An acknowledgement counts when the worker still has the message, or when nobody has. Once the message is gone, every worker that had it may acknowledge it.
+   * Checks that an ack succeeded only if no other worker held the message. Once the message is removed, any worker that
+   * once held it can ack it.
    */
   #checkAckOwner(name: string, action: WorkerAction, deliveries: readonly DeliveryRecord[]): void {
     if (action.ending !== 'ok' || (this.#producesByBody.get(action.of.body)?.expire_ms ?? 0) > 0) return;
@@ -213,7 +227,10 @@ class JobChecker {
       this.#reportViolation(`${name} was acknowledged by ${action.of.worker} while ${next.worker} had it`);
   }
 
-  /** The latest time at which an acknowledgement took effect; Infinity when nobody can know. Messages that it produces show it too. */
+  /**
+   * Returns the time by which an ack had certainly taken effect, or Infinity if that is unknown. The delivery of a
+   * follow-up message also proves the ack.
+   */
   #ackedAt({ ending, told, effects }: WorkerAction): number {
     if (ending === 'ok') return told;
     if (ending === 'refused' || effects.length === 0) return Number.POSITIVE_INFINITY;
@@ -222,8 +239,8 @@ class JobChecker {
   }
 
   /**
-   * Checks that no message has failed which nobody had received, or whose worker died while it had other messages too: only a message that kills its workers
-   * may fail in this way.
+   * Checks that no failure is counted for a message that no worker received, or whose worker died with other messages
+   * in flight. A worker's death may count only against a poison message.
    */
   #checkFailureCounts(): void {
     const deliveriesBySession = groupBy(
@@ -236,7 +253,8 @@ class JobChecker {
         const produced = this.#producesByBody.get(item.body)?.asked ?? 0;
         const isOld = produced < this.#history.hasWallTimeSince(item.queue);
         const failures = item.failures - (before?.failures ?? 0);
-        // A redriven message begins anew. After very many unconfirmed deliveries, a message counts as received.
+        // A redrive resets the failure count. After `UNCONFIRMED_DELIVERIES_MAX` deliveries, even an unconfirmed one
+        // counts.
         if (!isOld && failures > 0 && item.delivery < UNCONFIRMED_DELIVERIES_MAX) {
           if (before === undefined || failures > this.#failuresMax(before))
             this.#reportViolation(`${name} has a failure although no worker received it`);
@@ -250,12 +268,14 @@ class JobChecker {
     }
   }
 
-  /** How often a message can fail with one worker: when its time is over, and again after each extension. */
+  /** Returns how many failures one delivery can cause: one for its visibility timeout, and one more per extension. */
   #failuresMax(item: DeliveryRecord): number {
     return 1 + this.#actionsOf(item).filter(({ what, ending }) => what === 'extend' && ending !== 'refused').length;
   }
 
-  /** True when something may have counted as a failure of the message by that time. */
+  /**
+   * True if a nack, a timeout or the death of a worker with no other message can have counted as a failure by `time`.
+   */
   #mayHaveFailed(
     item: DeliveryRecord,
     time: number,
@@ -279,7 +299,7 @@ class JobChecker {
     return (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
   }
 
-  /** The reason why a message may have been back in its queue by that time; undefined when there is none. */
+  /** Returns the reason why a delivered message may have been requeued by `time`, or undefined if there is none. */
   #findRedeliveryCause(item: DeliveryRecord, time: number): RedeliveryCause | undefined {
     const actions = (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
     const requeue = actions.find(
@@ -289,7 +309,7 @@ class JobChecker {
     if (requeue !== undefined) return requeue.what === 'nack' ? 'nack' : 'release';
     if (this.#mayHaveTimedOut(item, actions, time)) return 'timeout';
     if (this.#history.hasEnded(item.session, time)) return 'session';
-    // The last failure that a message may have makes it dead, like a rejection.
+    // A reject, or a nack that reaches the failure limit, makes the message a dead letter, which a redrive can requeue.
     const isRedriven = actions.some(
       ({ what, ending, asked }) =>
         (what === 'reject' || what === 'nack') &&
@@ -299,7 +319,7 @@ class JobChecker {
     return isRedriven ? 'redriven' : undefined;
   }
 
-  /** True when the time of the worker may have been over, before it certainly got more. */
+  /** True if the visibility timeout may have expired by `time`, before any extension had certainly taken effect. */
   #mayHaveTimedOut({ asked, visibility_ms }: DeliveryRecord, actions: readonly WorkerAction[], time: number): boolean {
     const extensions = actions.filter(({ what, ending }) => what === 'extend' && ending !== 'refused');
     const spans = [
@@ -315,7 +335,7 @@ class JobChecker {
     });
   }
 
-  /** Checks that every message which was acknowledged to its producer was handled by a worker, or has expired as intended. */
+  /** Checks that every message that was acknowledged to its producer was acked by a worker or has expired. */
   #checkNothingLost(): void {
     const done = new Set<string>();
     for (const { what, ending, of } of this.#history.actions)
@@ -330,7 +350,7 @@ class JobChecker {
     }
   }
 
-  /** Checks that messages with the same dedup id are one message. */
+  /** Checks that produce requests with the same deduplication ID create only one message. */
   #checkDeduplication(): void {
     const deduplicated = this.#history.produces.filter(({ dedup, ending }) => dedup !== '' && ending === 'ok');
     for (const [name, products] of groupBy(deduplicated, ({ queue, dedup }) => `${queue} ${dedup}`)) {
@@ -341,11 +361,14 @@ class JobChecker {
     }
   }
 
-  /** Checks that messages are given out in order: the highest priority first, and within it the oldest. */
+  /** Checks that messages are delivered in order: highest priority first, and oldest first within a priority. */
   #checkDeliveryOrder(): void {
     for (const deliveries of groupBy(this.#history.deliveries, ({ queue }) => queue).values()) {
       const others = [...deliveries].sort((a, b) => a.told - b.told);
-      /** For each priority, among the messages that workers had received by then: the one with the highest id, and the one that was requested last. */
+      /**
+       * By priority, among the deliveries so far: the one with the highest message ID, and the one that was requested
+       * last.
+       */
       const deliveredByPriority = new Map<number, { highest: DeliveryRecord; latest: DeliveryRecord }>();
       let next = 0;
       for (const item of deliveries.filter(({ delivery }) => delivery === 1).sort((a, b) => a.asked - b.asked)) {
@@ -373,7 +396,7 @@ class JobChecker {
     }
   }
 
-  /** Checks that workers certainly never had more messages at once than the queue allows. */
+  /** Checks that the number of messages that were certainly in flight never exceeded the queue's concurrency limit. */
   #checkConcurrencyLimits(): void {
     for (const { queue, most, since } of this.#history.limits) {
       const changes: [number, 1 | -1][] = [];
@@ -381,7 +404,7 @@ class JobChecker {
         if (item.queue !== queue || item.asked < since || this.#history.hasEnded(item.session, this.#history.drainedAt))
           continue;
         const actions = (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
-        // An extension may also shorten the time.
+        // An extension can also shorten the visibility timeout.
         const ends = actions.map(
           ({ what, asked, ms }) => asked + (what === 'extend' ? (ms ?? 0) * SHORTEST_DURATION_RATIO : 0),
         );
@@ -401,7 +424,7 @@ class JobChecker {
     }
   }
 
-  /** True when something that was due `ms` after `since` may have happened by `by`, according to dates. */
+  /** True if an event that was due `ms` after `since` can have fired by `by`, according to wall-clock time. */
   #isDue(since: number, ms: number, by: number): boolean {
     const { wallTimeAt = (time: number) => time } = this.#history;
     return since < by && wallTimeAt(since) + ms * SHORTEST_DURATION_RATIO - EARLY_MS_MAX < wallTimeAt(by);
@@ -412,7 +435,7 @@ class JobChecker {
   }
 }
 
-/** Queues with the same part in braces are in the same shard. */
+/** Returns a queue name's tag in braces. Queues with the same tag are in the same shard. */
 function shardTagOf(queue: string): string {
   return /{.*}/.exec(queue)?.[0] ?? queue;
 }

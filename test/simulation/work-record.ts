@@ -1,15 +1,18 @@
-/** Records what producers and workers requested, were told and got, line by line: in memory, or in journals that outlive their writers. */
+/**
+ * Collects the requests, responses and deliveries of producers and workers from journal lines. The lines come from
+ * memory, or from files that outlive their writers.
+ */
 import type { DeliveryRecord, JobHistory, ProduceRecord, WorkerAction } from './work-judge.js';
 
-/** A line about a row. Later lines may add to the same row. */
+/** One journal line, which creates a row or adds fields to an existing row. */
 export interface JobJournalLine {
   readonly table: 'product' | 'delivery' | 'word' | 'redrive' | 'limit';
-  /** The key of the row: unique in its table. */
+  /** The key of the row, unique within its table. */
   readonly key: string;
   readonly is: object;
 }
 
-/** The state of a request until its outcome is recorded. */
+/** The default fields of a request whose outcome was never recorded. */
 const UNKNOWN_OUTCOME = { told: Number.POSITIVE_INFINITY, ending: 'unknown' } as const;
 
 export class JobJournal {
@@ -23,7 +26,7 @@ export class JobJournal {
     else Object.assign(row, is);
   }
 
-  /** The facts for the judge. */
+  /** The recorded history, as input for `checkJobHistory`. */
   get history(): Pick<JobHistory, 'produces' | 'deliveries' | 'actions' | 'redrives' | 'limits'> {
     const deliveries = this.#rows.get('delivery') as Map<string, DeliveryRecord> | undefined;
     const actions = this.#rowsOf<WorkerAction & { readonly delivery: string }>('word').map((action) => {

@@ -1,4 +1,7 @@
-/** Simulated clients that produce and work. At the end everything that is left is done, and nothing may have been lost, or done twice without a reason. */
+/**
+ * Workload of job producers and workers. At the end it drains all queues, and checks that no job was lost or
+ * redelivered without a valid cause.
+ */
 import type { Node } from '../../node/node.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { routeQueue } from '../../protocol/groups.js';
@@ -13,14 +16,16 @@ import { JobJournal } from './work-record.js';
 import type { ClientWorkload } from './workload.js';
 
 const LONG_TIMEOUT_MS = 400_000;
-/** How often a client dies before it does something. Each other client then dies with a probability of one half, as if their host had failed. */
+/**
+ * Probability per action that a client's host fails. That kills the client, and each other client with probability 0.5.
+ */
 const HOST_FAILURE_PROBABILITY = 0.001;
-/** How often a message is deadly, as long as there may be more of these. */
+/** Probability that a new message is a poison message, until the seed's quota of them is used up. */
 const POISON_PROBABILITY = 0.05;
 const POLL_INTERVAL_MS = 200;
 /**
- * Errors that a worker may get although it did nothing wrong: the message belongs to another one; or the leader has not met all members yet, and one of them
- * may be of the first release.
+ * Additional error codes that workers can receive: the message was redelivered to another worker, or a new leader does
+ * not know yet whether any member runs the first release.
  */
 const ALLOWED_WORKER_ERRORS: ReadonlySet<string> = new Set(['STALE_RECEIPT', 'NOT_FOUND', 'UNKNOWN_COMMAND', 'CLOSED']);
 
@@ -31,11 +36,13 @@ export class WorkerWorkload implements ClientWorkload {
   readonly #env: JobClientEnvironment;
   readonly #journal = new JobJournal();
   readonly #clients = new Map<Cluster, JobClient>();
-  /** How many messages of the first queue may be taken at once, after a client has set that; 0: no limit. */
+  /** The concurrency limit that the next action sets on the first queue, or 0 if there is none to set. */
   #pendingLimit: number;
-  /** Messages that kill their workers and are still to be produced. */
+  /** Number of poison messages that can still be produced. */
   #poisonRemaining: number;
-  /** For each queue, since when its shard knows the rules that came with dates. */
+  /**
+   * By queue, the time since which its shard has had wall-clock time, and with it the current failure-counting rules.
+   */
   readonly #wallTimeSince = new Map<string, number>();
   #lastTimestamp = 0;
   #drainedAt = 0;
@@ -102,14 +109,14 @@ export class WorkerWorkload implements ClientWorkload {
     }
   }
 
-  /** Taken messages come back, failed ones are tried again, and everything is done. */
+  /** Redrives dead letters and acks all messages, including redelivered ones, until every queue is empty. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const { time } = this.#cluster;
     const worker = this.#jobClientFor(client);
     for (const queue of ALL_QUEUES)
       for (let end = time.now() + timeout_ms; ; ) {
         await worker.redrive(queue, timeout_ms);
-        // A queue that gives out one message at a time takes long to become empty.
+        // Extend the deadline on progress, because a queue with a concurrency limit of 1 drains slowly.
         if ((await worker.consumeAndAck(queue, timeout_ms)) > 0) end = time.now() + timeout_ms;
         const { value } = await client.read('queue.look', ['', 9, 0, 1], { queue, timeout_ms });
         const [remaining] = value as unknown[][];

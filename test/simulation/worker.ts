@@ -1,9 +1,9 @@
-/** A thread of the pool: plays the seeds that it gets, one after the other. */
+/** A worker thread of the seed pool, which runs the seeds that it receives one at a time. */
 import { parentPort, workerData } from 'node:worker_threads';
 import type { SeedOutcome } from './pool.js';
 import { runSeed, SeedFailure } from './scenario.js';
 
-// Errors are ordinary answers here, and there are thousands. A failed seed shows its stack traces when it is played alone.
+// Disable stack traces, because a run creates thousands of expected errors. To see them, rerun a failed seed alone.
 Error.stackTraceLimit = 0;
 
 parentPort?.on('message', async (seed: number) => {

@@ -1,4 +1,7 @@
-/** Runs the clients of a simulated cluster, whatever their work is: they connect, do things at random times, are paused, killed and replaced. */
+/**
+ * Runs the clients of any workload: connects them, starts their actions at random times, and pauses, kills and replaces
+ * them.
+ */
 import type { Node } from '../../node/node.js';
 import type { Cluster, Member } from '../../protocol/client/types.js';
 import type { ClientIdentity } from '../../protocol/env.js';
@@ -8,54 +11,54 @@ import type { SimulatedCluster } from './cluster.js';
 import { InvariantViolation } from './promise.js';
 import type { Dice, SeedConfig } from './swarm.js';
 
-/** What clients do. */
+/** The actions that simulated clients perform, and the checks of their results. */
 export interface ClientWorkload {
   readonly calls: CallChecker;
-  /** Most things that a client does at the same time. Beyond that it waits. */
+  /** Maximum number of concurrent actions per client. */
   readonly concurrency_max: number;
   /** Configures the cluster before any fault begins. The client stays connected, and no fault is aimed at it. */
   prepare?(client: Cluster): Promise<void>;
-  /** True if an operator may have ended the session of that client, by removing its user. */
+  /** True if an operator may have ended the client's session by removing its user. */
   isUserRemoved?(client: string): boolean;
-  /** Chooses the user as whom a new client logs in. By default a client has a node's certificate. */
+  /** Returns the user as whom a new client logs in. By default, a client uses a node's certificate. */
   identityOf?(client: string): ClientIdentity;
-  /** Lets a client do something. Resolves when it is done. @throws BrokenPromise */
+  /** Makes a client perform one random action. @throws InvariantViolation */
   runRandomAction(client: Cluster): Promise<unknown>;
-  /** Lets a client do something with patience, because it is going to be paused in the middle. */
+  /** Makes a client perform an action with a long timeout, because the client will be paused during it. */
   runWithLongTimeout(client: Cluster): Promise<unknown>;
-  /** The process of a connected client has done something, or was killed. */
+  /** Called after each event in which a connected client's process ran. */
   onClientActivity?(client: Cluster): void;
   onClientKilled?(client: Cluster): void;
-  /** Kills the process of a client, if it is alive. Set by the code that runs the clients. */
+  /** Kills a client's process, if it is alive. `WorkloadRunner` sets this callback. */
   kill?: (client: Cluster) => void;
-  /** A node has done something. */
+  /** Called after each event in which a node's process ran. */
   onNodeActivity?(node: Node, id: string): void;
-  /** Runs one ordinary command. Returns 'ok' or the code of the error. */
+  /** Runs one ordinary command, to check that the cluster is available. Returns 'ok' or the error code. */
   probe(client: Cluster, timeout_ms: number): Promise<string>;
-  /** Removes everything that clients have left in the cluster. @throws BrokenPromise */
+  /** Removes or verifies all data that clients have left in the cluster. @throws InvariantViolation */
   drain(client: Cluster, timeout_ms: number): Promise<void>;
-  /** Checks that all answers together make sense. @throws BrokenPromise */
+  /** Checks the complete history of calls at the end of a run. @throws InvariantViolation */
   check(): void | Promise<void>;
 }
 
-/** Mean time between two commands of all clients together, ms. */
+/** Mean time between two actions, across all clients, in ms. */
 const ACTION_INTERVAL_MS = 22;
-/** Longest attempt of a client to connect, ms. */
+/** Timeout of a client's attempt to connect, in ms. */
 const CONNECT_TIMEOUT_MS = 3000;
-/** Time-out for asking a leader to transfer its leadership, ms. */
+/** Timeout of a leadership transfer request, in ms. */
 const TRANSFER_TIMEOUT_MS = 6000;
-/** After a pause, a client needs this time to look at its clock, ms. */
+/** Time that a resumed client gets to notice that its lease has expired, in ms. */
 const RESUME_GRACE_MS = 5;
-/** The share of bursts after which a client is killed. */
+/** Probability that a client is killed after a burst of actions. */
 const KILL_PROBABILITY = 0.002;
-/** The share of new clients that are paused during their first command. */
+/** Share of new clients that are paused during their first command. */
 const STALL_PROBABILITY = 0.2;
-/** How often a client asks a leader to transfer its leadership. */
+/** Probability that a client requests a leadership transfer after a burst of actions. */
 const TRANSFER_PROBABILITY = 0.005;
 
-/** The name of the client that runs `Work.prepare`. */
+/** The name of the client that runs `ClientWorkload.prepare`. */
 const SETUP_CLIENT = 'admin';
-/** Within this time the session of a killed client has ended in every group, ms. */
+/** Time within which a killed client's session has ended in every Raft group, in ms. */
 const SESSION_CLEANUP_MS = 12_000;
 
 export class WorkloadRunner {
@@ -63,10 +66,10 @@ export class WorkloadRunner {
   readonly #config: SeedConfig;
   readonly #dice: Dice;
   readonly #workload: ClientWorkload;
-  /** Running calls by client. When a client is killed, its calls are gone too. */
+  /** Number of actions in flight for each live client. A killed client's entry is removed. */
   readonly #inFlightByClient = new Map<string, number>();
   readonly #connected = new Map<string, Cluster>();
-  /** Index of `c` at which sessions were last looked at. */
+  /** The coordination group's applied index at the last check of the sessions. */
   #checkedIndex = 0;
   #clientCount = 0;
   #stopped = false;
@@ -92,7 +95,7 @@ export class WorkloadRunner {
     return [...this.#inFlightByClient.keys()];
   }
 
-  /** Number of calls that have not ended. @throws the error that has broken a promise meanwhile */
+  /** Number of client actions in flight. @throws the first error that any action has failed with */
   get inFlightCount(): number {
     if (this.#failure !== null) throw this.#failure;
     return [...this.#inFlightByClient.values()].reduce((sum, calls) => sum + calls, 0);
@@ -117,19 +120,22 @@ export class WorkloadRunner {
     for (let i = 0; i < this.#config.clients; i++) this.#spawn(false);
   }
 
-  /** No more calls are begun. */
+  /** Stops the clients from starting new actions. */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Kills clients that were paused until all nodes that they knew had gone: nothing can reach them any more. */
+  /**
+   * Kills the clients that know no member in `reachable`, because they were paused until all nodes that they knew were
+   * gone.
+   */
   killStrandedClients(reachable: readonly string[]): void {
     const { map } = this.#cluster;
     const isReachable = ({ id }: Member) => reachable.includes(id) && map?.member(id)?.state === 'member';
     for (const client of [...this.#connected.values()]) if (!client.members.some(isReachable)) this.#kill(client);
   }
 
-  /** Runs a command of a new client, which has to succeed in the end. */
+  /** Checks that a command from a new client eventually succeeds. @throws InvariantViolation */
   async probe(timeout_ms: number): Promise<void> {
     const { time } = this.#cluster;
     const end = time.now() + timeout_ms;
@@ -137,7 +143,7 @@ export class WorkloadRunner {
     for (;;) {
       const code = await this.#workload.probe(client, timeout_ms);
       if (code === 'ok') break;
-      // A node notices only after a while that its disk has room again.
+      // Retry after NO_SPACE, because a node takes a while to notice that its disk has free space again.
       if (code !== 'NO_SPACE' || time.now() > end)
         throw new InvariantViolation(`a command to the healed quorum failed with ${code}`);
       await this.#sleep(100);
@@ -145,7 +151,7 @@ export class WorkloadRunner {
     await client.close();
   }
 
-  /** Removes everything that clients have left in the cluster. */
+  /** Connects a new client, and runs the workload's `drain` with it. */
   async drain(timeout_ms: number): Promise<void> {
     const client = await this.#cluster.client(this.#newName(), { timeout_ms });
     await this.#workload.drain(client, timeout_ms);
@@ -156,7 +162,7 @@ export class WorkloadRunner {
     return `w${this.#clientCount++}`;
   }
 
-  // In the middle of a run, a client may need several attempts to find a node that answers.
+  // Starts a client. During faults, it may need several attempts to find a node that responds.
   #spawn(isReplacement: boolean): void {
     const name = this.#newName();
     this.#inFlightByClient.set(name, 0);
@@ -184,7 +190,8 @@ export class WorkloadRunner {
     }
   }
 
-  // The session may end before any group except `c` has heard of it. A repeat of its command must not begin the session anew.
+  // Pauses a client during its first command, so that its session can expire before any shard knows of it. A retry of
+  // the command must not revive the session.
   async #stall(client: Cluster, ttl_ms: number): Promise<void> {
     const dice = this.#dice;
     const { network, time } = this.#cluster;
@@ -217,7 +224,7 @@ export class WorkloadRunner {
     const [group, to] = [dice.pick(this.#cluster.groups), dice.pick(['', ...this.#cluster.ids])];
     this.#cluster.note(`${client.clientId} requests a leadership transfer of ${group} to ${to || 'any node'}`);
     this.#cluster.count('hand-over asked for');
-    // Whether the transfer had an effect shows in the trace.
+    // Ignore the outcome: the trace shows whether the transfer had an effect.
     const request = client.admin('transfer', { group, to }, { timeout_ms: TRANSFER_TIMEOUT_MS });
     this.#trackAction(
       client.clientId,
@@ -225,7 +232,7 @@ export class WorkloadRunner {
     );
   }
 
-  // The calls of a killed client never end, because nobody knows their outcome.
+  // The calls of a killed client never complete, so their outcomes stay unknown.
   #kill(client: Cluster): void {
     const name = client.clientId;
     this.#inFlightByClient.delete(name);
@@ -242,7 +249,7 @@ export class WorkloadRunner {
     });
   }
 
-  // A session must not end while its client is still sure of it.
+  // Checks that no session has ended while its client still holds a valid lease.
   #checkSessions(node: Node, nodeId: string): void {
     this.#workload.onNodeActivity?.(node, nodeId);
     const { coordination, sessions } = node.groups;
@@ -251,7 +258,7 @@ export class WorkloadRunner {
     for (const [name, client] of this.#connected) {
       const { id, state } = client.session;
       const process = this.#cluster.processOf(name);
-      // A client that computes is as sure of its session as any other, because its deputy keeps it alive.
+      // A client with a blocked event loop still holds its lease, because its keepalive thread renews it.
       const isRunning = !process.stopped && this.#cluster.time.now() > process.resumedAt + RESUME_GRACE_MS;
       if (
         isRunning &&
@@ -264,7 +271,7 @@ export class WorkloadRunner {
     }
   }
 
-  /** Counts a call as running until it ends. */
+  /** Counts an action as in flight until it completes, and records its error if it fails. */
   #trackAction(name: string, done: Promise<unknown>): void {
     this.#adjustInFlight(name, 1);
     done.then(

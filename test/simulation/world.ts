@@ -1,24 +1,27 @@
-/** A simulated world: time, randomness and a network from one seed; a record of what has happened; and functions that let time pass. */
+/**
+ * A simulated environment: virtual time, randomness and a network from one seed, with a trace and methods that advance
+ * time.
+ */
 import type { Random } from '../../protocol/env.js';
 import { SimulatedNetwork } from './network.js';
 import { InvariantViolation } from './promise.js';
 import { SimulatedTime, seededRandom } from './time.js';
 
-/** Longest time that a test waits for a call, ms. */
+/** Maximum simulated time that a test waits for a call, in ms. */
 const CALL_WAIT_MS_MAX = 150_000;
 
 export class SimulatedEnvironment {
   readonly time = new SimulatedTime();
-  /** The process of the test itself. */
+  /** The simulated process in which the test's own timers run. */
   readonly testProcess = this.time.createProcess('tester', true);
   readonly random: Random;
   readonly network: SimulatedNetwork;
-  /** One line for every important event. */
+  /** The trace of the run, with one line per important event. */
   readonly trace: string[] = [];
-  /** How often each fault was met. */
+  /** Number of occurrences of each fault. */
   readonly faultCounts = new Map<string, number>();
 
-  /** Called when something has happened. Who looks on changes nothing, not even the order of events. */
+  /** Called after every event. The observer must not change anything, including the order of events. */
   onEvent: () => void = () => {};
 
   constructor(seed: number) {
@@ -27,27 +30,33 @@ export class SimulatedEnvironment {
     this.network.onFault = (fault) => this.count(fault);
   }
 
-  /** An integer of 0 to `below` - 1. */
+  /** Returns a random integer from 0 to `limit` - 1. */
   randomBelow(limit: number): number {
     return this.random.uint32() % limit;
   }
 
-  /** A line for the trace. */
+  /** Adds a timestamped line to the trace. */
   note(line: string): void {
     this.trace.push(`[${this.time.now().toFixed(1)}] ${line}`);
   }
 
-  /** Counts a fault. */
+  /** Counts an occurrence of a fault or event, for the run's statistics. */
   count(fault: string, times = 1): void {
     this.faultCounts.set(fault, (this.faultCounts.get(fault) ?? 0) + times);
   }
 
-  /** Lets `ms` of time pass. Promises of clients run in between, at fixed points, so that the order is always the same. */
+  /**
+   * Advances simulated time by `ms`. Promise callbacks run at fixed points between events, so the order is
+   * deterministic.
+   */
   async advance(ms: number): Promise<void> {
     await this.#run(() => false, ms);
   }
 
-  /** Lets time pass until `condition` holds. @throws BrokenPromise when it does not hold within `limit_ms` */
+  /**
+   * Advances simulated time until `condition` holds.
+   * @throws InvariantViolation if that takes longer than `limit_ms`
+   */
   async until(
     condition: () => boolean,
     limit_ms: number,
@@ -73,7 +82,7 @@ export class SimulatedEnvironment {
     return true;
   }
 
-  /** Lets time pass until a promise is settled, and returns its value. */
+  /** Advances simulated time until `promise` settles, and returns its value. */
   async result<T>(promise: Promise<T>): Promise<T> {
     let isSettled = false;
     const markSettled = () => {
@@ -84,11 +93,11 @@ export class SimulatedEnvironment {
     return promise;
   }
 
-  /** Checks what has just happened. @throws the broken promise */
+  /** Checks the invariants after each event. Subclasses override it. @throws InvariantViolation */
   protected check(): void {}
 }
 
-/** Runs all promise reactions that are ready. */
+/** Lets all pending promise callbacks run. */
 function flushPromises(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,4 +1,6 @@
-/** One wall clock that is wrong by seconds or hours never makes a delay, an expiry or a schedule early. */
+/**
+ * Tests that one wall clock that is off by seconds or hours never makes a delay, an expiry or a schedule fire early.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -6,13 +8,13 @@ import { EARLY_MS_MAX } from './date-watch.js';
 import { makeLeader, startCluster, waitForLeader } from './words.js';
 
 const HOUR_MS = 3_600_000;
-/** Longer than a node waits for unknown clocks after its start, and than the interval between two readings. */
+/** Longer than a starting node waits for its peers' clocks, and longer than the interval between two clock readings. */
 const SETTLE_MS = 5500;
 
 describe('a cluster with one wrong wall clock', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
-  /** How far the dates of s0 were behind the true time at each probe, ms. */
+  /** How far the wall-clock time of s0 lagged behind the true time at each probe, in ms. */
   let lags: number[];
 
   /** Starts a cluster in which the clock of n1 is wrong. */
@@ -24,7 +26,10 @@ describe('a cluster with one wrong wall clock', () => {
     lags = [];
     await probe();
   };
-  /** Logs an entry. If the lag of its date is below an earlier lag, whatever was dated back then is early. */
+  /**
+   * Appends an entry and checks the lag of its wall-clock time. If the lag has shrunk, timers set at an earlier probe
+   * would fire early.
+   */
   const probe = async () => {
     await cluster.result(client.queue().enqueue('x'));
     const machine = cluster.replica(await waitForLeader(cluster), 's0')?.machine;
@@ -51,7 +56,7 @@ describe('a cluster with one wrong wall clock', () => {
           await makeLeader(cluster, leader, 's0');
           await probe();
         }
-        // The leader that logged the uncertain time does not see the absent nodes return.
+        // Restart all nodes, so that the leader that logged the uncertain time does not see the absent nodes return.
         restart(cluster.ids);
         await probe();
         restart(majority());

@@ -1,4 +1,4 @@
-/** The replication factor and zones in a simulated cluster: it survives the failures that they promise. */
+/** Tests that a cluster survives the failures that its replication factor and zones are meant to tolerate. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -8,7 +8,7 @@ import { findPlacementProblem } from './whereabouts.js';
 import { drainQueue, EnqueueLoad, expectFailure, STEP_TIMEOUT_MS, startCluster } from './words.js';
 
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
-/** A majority of the members is in one zone. */
+/** Zone assignment in which one zone has a majority of the members. */
 const UNEVEN_ZONES = { n1: 'a', n2: 'a', n3: 'a', n4: 'b', n5: 'c' };
 const MOVE_TIMEOUT_MS = 120_000;
 const LONG_TIMEOUT = { timeout_ms: 30_000 };

@@ -1,23 +1,23 @@
-/** What the options of a soak may be. */
+/** Parsers for the command-line options of the soak tests. */
 import { InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../tui/grammar/value.js';
 import { MIB } from './figures.js';
 
-/** @throws InvalidArgumentError */
+/** @throws InvalidArgumentError unless `text` is an integer of at least 1 */
 export function parsePositiveInteger(text: string): number {
   const value = Number(text);
   if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('Expected an integer of at least 1.');
   return value;
 }
 
-/** Of ms. @throws InvalidArgumentError */
+/** Returns the duration in ms. @throws InvalidArgumentError if `text` is not a positive duration */
 export function parseDurationOption(text: string): number {
   const ms = parseDuration(text);
   if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration, such as 2s or 500ms.');
   return ms;
 }
 
-/** MiB, told in bytes. @throws InvalidArgumentError */
+/** Parses a number of MiB, and returns it in bytes. @throws InvalidArgumentError unless it is a positive integer */
 export function parseMebibytes(text: string): number {
   return parsePositiveInteger(text) * MIB;
 }

@@ -1,4 +1,4 @@
-/** `away`: a follower comes back after more has happened than any log keeps, while clients go on at their pace. */
+/** Soak test `follower`: under steady load, a follower rejoins after missing more entries than any log retains. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Installed, NodeState } from '../../protocol/client/index.js';
 import { heapFlags } from '../../tui/cluster/node-process.js';
@@ -12,52 +12,50 @@ import { type PhaseLatencies, SteadyLoad } from './steady.js';
 import { MessageStream } from './stream.js';
 
 export interface CatchUpConfig {
-  /** In the queue all the time, bytes. */
+  /** The size of the messages that stay in the queue throughout the run, in bytes. */
   readonly live: number;
-  /** Goes through it while the node is away, bytes. */
+  /** The size of the messages that pass through the queue while the follower is down, in bytes. */
   readonly log: number;
   readonly memory_budget: number;
   readonly log_budget: number;
   readonly segment_bytes: number;
-  /** Of messages. */
+  /** The minimum and maximum size of a message. */
   readonly bytes_min: number;
   readonly bytes_max: number;
-  /** Of the steady load. */
+  /** The rate of the steady load. */
   readonly commands_per_s: number;
-  /** How long the load is measured before and after, s. */
+  /** How long latency is measured before and after the outage. */
   readonly seconds: number;
-  /** kill -9 in place of SIGTERM. */
+  /** If true, the follower is stopped with SIGKILL instead of SIGTERM. */
   readonly kill: boolean;
 }
 
-/** Commands under way while the queue is filled and emptied, and while the log goes by. */
+/** Commands in flight while the queue is filled or drained, and while the follower is down. */
 const IN_FLIGHT = 256;
 const POLL_INTERVAL_MS = 20;
-/** Before the load is measured, ms. */
+/** How long the load runs before its latency is measured. */
 const WARM_UP_MS = 1000;
-/** Until a node has caught up, ms. */
 const CATCH_UP_TIMEOUT_MS = 600_000;
-/** The memory that a node may take, bytes, and how many times as long commands may take meanwhile. */
+/** Pass criteria: a node's maximum memory in bytes, and the maximum factor by which p99 latency can grow. */
 const MEMORY_BYTES_MAX = 150e6;
 const LATENCY_FACTOR_MAX = 2;
 
-/** What a run came to. */
 export interface CatchUpResult {
-  /** The snapshot that the node got; null when there was none. */
+  /** The snapshot that the follower installed, or null if it installed none. */
   readonly installed: Installed | null;
-  /** From its start until it had caught up, ms. */
+  /** Time from the follower's restart until it had caught up. */
   readonly caughtUp_ms: number;
-  /** RssAnon of the node from its start until then, bytes. */
+  /** The follower's peak RssAnon while it caught up, in bytes. */
   readonly peakMemory: number;
-  /** Of the steady load: with all nodes, while the node caught up, and after. */
+  /** Latencies of the steady load before the outage, while the follower caught up, and afterwards. */
   readonly before: PhaseLatencies;
   readonly during: PhaseLatencies;
   readonly after: PhaseLatencies;
-  /** Messages that came out of the node at the end, each as it went in, with nothing left. */
+  /** The number of messages that were dequeued intact at the end, with the former follower as leader. */
   readonly intactMessages: number;
 }
 
-/** Goes through it and tells how it goes on. @throws Error when a message is lost or is not what it was */
+/** Runs the soak test and reports its progress. @throws Error if a message is lost or corrupt */
 export async function runCatchUp(config: CatchUpConfig, report: (line: string) => void): Promise<CatchUpResult> {
   const { memory_budget, log_budget, segment_bytes, bytes_min, bytes_max } = config;
   const count = Math.ceil(config.live / ((bytes_min + bytes_max) / 2));
@@ -127,7 +125,7 @@ export async function runCatchUp(config: CatchUpConfig, report: (line: string) =
   return { installed, caughtUp_ms: ms, peakMemory, before, during, after, intactMessages };
 }
 
-/** The rows for a table. */
+/** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): CriterionResult[] {
   const { installed, caughtUp_ms, peakMemory, before, during, after, intactMessages } = run;
   const p99 = ({ histogram }: PhaseLatencies) => histogram.quantile(0.99);
@@ -161,7 +159,7 @@ export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): Crit
   ];
 }
 
-/** As far as the leader was when it was asked, in all groups. */
+/** Waits until the node has applied shard s0 up to the leader's commit index. */
 async function waitForCatchUp(cluster: TestCluster, id: string): Promise<void> {
   const client = await cluster.client({ nodes: [cluster.node(id).plan.listen], clientId: 'onlooker' });
   const hasCaughtUp = async () => {
@@ -187,7 +185,7 @@ async function makeLeader(cluster: TestCluster, id: string): Promise<void> {
   await until(`${id} leads`, async () => (await cluster.leader('s0')) === id);
 }
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const CATCH_UP_DEFAULTS: CatchUpConfig = {
   live: 256 * MIB,
   log: 1024 * MIB,

@@ -1,4 +1,7 @@
-/** `backlog`: very many messages of all priorities that wait, for workers or for their time, beside a cluster whose queue is empty: rates, and memory. */
+/**
+ * Soak test `backlog`: measures memory and throughput with a large backlog of ready and delayed messages of all
+ * priorities, compared with a cluster whose queue is empty.
+ */
 import type { Cluster } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
 import { formatCount, formatSeconds, MIB } from './figures.js';
@@ -8,15 +11,15 @@ import { evaluateMemory, evaluateRate } from './million.js';
 
 export interface BacklogConfig {
   readonly messages: number;
-  /** Of a message. */
+  /** The size of one message. */
   readonly bytes: number;
   readonly memory_budget: number;
-  /** Messages by which a rate is measured, and how often. */
+  /** The number of messages per throughput measurement, and the number of measurements. */
   readonly count: number;
   readonly rounds: number;
 }
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const BACKLOG_DEFAULTS: BacklogConfig = {
   messages: 1_000_000,
   bytes: 256,
@@ -26,19 +29,22 @@ export const BACKLOG_DEFAULTS: BacklogConfig = {
 };
 
 const QUEUE = 'jobs';
-/** In the same shard. A queue holds no more than a million: what is produced to measure it has to find room. */
+/**
+ * A second queue in the same shard takes part of the backlog, because a queue holds at most a million messages and the
+ * measurement needs free capacity.
+ */
 const OVERFLOW_QUEUE = `{${QUEUE}} others`;
 const RESERVED_CAPACITY = 50_000;
-/** Messages of one command. */
+/** Messages per produce command. */
 const BATCH_SIZE = 500;
 const CONCURRENCY = 64;
-/** Of so many messages that can be taken, one more cannot yet. */
+/** One delayed batch is produced for every `READY_PER_DELAYED` batches of ready messages. */
 const READY_PER_DELAYED = 10;
 const HOUR_MS = 3_600_000;
-/** Jobs that come again and again meanwhile, each second. */
+/** The number of jobs that recur every second during the measurement. */
 const RECURRING_JOBS = 20;
 
-/** Goes through it and tells how it goes on. */
+/** Runs the soak test and reports its progress. */
 export async function runBacklog(config: BacklogConfig, report: (line: string) => void): Promise<CriterionResult[]> {
   const { messages, bytes, memory_budget, count, rounds } = config;
   const flags = ['--segment-bytes', `${16 * MIB}`, '--memory-budget', `${memory_budget}`];
@@ -58,7 +64,7 @@ export async function runBacklog(config: BacklogConfig, report: (line: string) =
   report(`${formatCount(messages)} messages in ${formatSeconds(fill_ms)}; peak RssAnon ${memory}`);
   const produceRates = { bare: [] as number[], full: [] as number[] };
   const consumeRates = { bare: [] as number[], full: [] as number[] };
-  // One more, that does not count: code gets compiled.
+  // Round 0 warms up the JIT compiler and is not counted.
   for (let round = 0; round <= rounds; round++) {
     for (const side of round % 2 === 0 ? (['bare', 'full'] as const) : (['full', 'bare'] as const)) {
       const produceRate = (count / (await clients[side].produce(count))) * 1000;
@@ -79,7 +85,7 @@ export async function runBacklog(config: BacklogConfig, report: (line: string) =
   ];
 }
 
-/** A client of one of the clusters. */
+/** Produces and consumes messages on one of the two clusters being compared. */
 class BacklogClient {
   readonly #client: Cluster;
   readonly #body: Buffer;
@@ -90,7 +96,7 @@ class BacklogClient {
     this.#body = Buffer.alloc(bytes, 'x');
   }
 
-  /** Produces so many that can be taken, and besides them a tenth that cannot yet. Returns ms. */
+  /** Produces `count` ready messages, plus a tenth as many delayed messages. Returns the elapsed time in ms. */
   async produce(count: number, name = QUEUE): Promise<number> {
     const queue = this.#client.queue(name);
     const startedAt = performance.now();
@@ -104,13 +110,13 @@ class BacklogClient {
     return performance.now() - startedAt;
   }
 
-  /** Jobs that come again and again, and go soon. */
+  /** Adds jobs that recur every second and expire after two seconds. */
   async addRecurringJobs(): Promise<void> {
     const bodies = new Array<Buffer>(RECURRING_JOBS).fill(this.#body);
     await this.#client.queue(QUEUE).produceMany(bodies, { every_ms: 1000, expire_ms: 2000 });
   }
 
-  /** Takes and acknowledges so many. Returns ms. */
+  /** Consumes and acknowledges `count` messages. Returns the elapsed time in ms. */
   async consume(count: number): Promise<number> {
     const stop = new AbortController();
     const startedAt = performance.now();

@@ -1,4 +1,7 @@
-/** `backup`: a cluster that holds much is backed up while programs write. A new one that begins with it has to have a prefix of what each group was told, and all files. */
+/**
+ * Soak test `backup`: backs up a large cluster while clients write. A cluster restored from the backup must have all
+ * files, and a prefix of each Raft group's writes.
+ */
 import { execFile } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
 import { statSync } from 'node:fs';
@@ -15,7 +18,7 @@ import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './f
 import type { CriterionResult } from './finding.js';
 
 export interface BackupSoakConfig {
-  /** Bytes of all files, and as many of messages. */
+  /** The total size of the files. The messages have the same total size. */
   readonly bytes: number;
 }
 
@@ -26,12 +29,12 @@ const SHARDS = 4;
 const FILE_BYTES = 4 * MIB;
 const MESSAGE_BYTES = 256 << 10;
 const IN_FLIGHT = 8;
-/** Of each group; they write at the same time. */
+/** The number of concurrent writers for each Raft group. */
 const WRITERS_PER_GROUP = 2;
 const WRITE_INTERVAL_MS = 5;
 const LOAD_MARGIN_MS = 1000;
 
-/** Something that was written while the backup was made. */
+/** A write that was acknowledged during the run, with the times of its request and its response. */
 interface AcknowledgedWrite {
   readonly group: string;
   readonly name: string;
@@ -58,7 +61,7 @@ export async function runBackup(
   if ((await backup.ended) !== 0) throw new Error(backup.stderr);
   const backedUpAt = performance.now();
   const copy = `${file}.copy`;
-  // By a program of its own: clients go on meanwhile.
+  // Copy in a separate process, so that the clients in this process keep running.
   await promisify(execFile)('sh', ['-c', 'cp "$0" "$1" && sync "$1"', file, copy]);
   const copiedAt = performance.now();
   await sleep(LOAD_MARGIN_MS);
@@ -104,7 +107,7 @@ export async function runBackup(
   }
 }
 
-/** Returns the hashes of all files by their paths. */
+/** Fills the cluster with files and messages. Returns the hash of each file by its path. */
 async function fillCluster(client: Cluster, bytes: number): Promise<ReadonlyMap<string, string>> {
   const hashes = new Map<string, string>();
   await runConcurrently(Math.ceil(bytes / FILE_BYTES), IN_FLIGHT / 2, async (i) => {
@@ -118,7 +121,7 @@ async function fillCluster(client: Cluster, bytes: number): Promise<ReadonlyMap<
   return hashes;
 }
 
-/** Programs that write to every group: keys in each shard, and names of files, which `c` has. */
+/** Writes continuously to every Raft group: messages to each shard, and file names to the coordination group. */
 class BackupWriteLoad {
   readonly #writes: AcknowledgedWrite[] = [];
   #isStopped = false;
@@ -153,7 +156,7 @@ class BackupWriteLoad {
   }
 }
 
-/** What a cluster has of all that the load has written. */
+/** Returns the names of all writes of the load that are present in a cluster. */
 async function readWrittenNames(cluster: Cluster): Promise<ReadonlySet<string>> {
   const names = new Set<string>();
   for await (const { path } of cluster.files.list('new/')) names.add(path);
@@ -169,8 +172,8 @@ async function readWrittenNames(cluster: Cluster): Promise<ReadonlySet<string>> 
 }
 
 /**
- * Writes of one group that are missing, though one that was asked for later is there, or the backup. Since nothing that was written goes away again, this is all
- * that a linearizable prefix demands.
+ * Returns the writes of one Raft group that are missing although they were acknowledged before the backup began, or
+ * before a restored write was requested. Nothing is ever deleted, so this is all that a linearizable prefix requires.
  */
 function findMissingWrites(
   writes: readonly AcknowledgedWrite[],

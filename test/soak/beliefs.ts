@@ -1,24 +1,26 @@
-/** When clients rightly believed that they held a lock, by their handles; and that no two believed what cannot be at one time. */
+/** Derives from lock handles the intervals in which clients could rely on a lock, and finds intervals that conflict. */
 import { groupByKey } from '../simulation/history/history.js';
 import type { HoldMode } from '../simulation/history/holds.js';
 import { areModesCompatible } from '../simulation/history/modes.js';
 import type { LockOperation } from './story.js';
 
-/** Clocks differ by as much: a lock that is taken away after a time is relied on for a little less. */
+/**
+ * The maximum relative clock drift. A client relies on a time-limited hold for this fraction less than its duration.
+ */
 const CLOCK_DRIFT_MAX = 0.05;
 
-/** From one moment to another its handle said that the lock is held. */
+/** An interval between two observations, at both of which the owner's handle reported the lock as held. */
 export interface HoldInterval {
   readonly owner: string;
   readonly lock: string;
-  /** The weaker one of both moments. */
+  /** The weaker of the modes observed at the two ends of the interval. */
   readonly mode: HoldMode;
   readonly token: number;
   readonly from: number;
   readonly to: number;
 }
 
-/** What an owner saw of a lock: a look at its handle. */
+/** One check of a lock handle by its owner that found the lock held. */
 export interface HoldObservation {
   readonly at: number;
   readonly owner: string;
@@ -29,7 +31,7 @@ export interface HoldObservation {
 
 const MODE_STRENGTH = { s: 1, u: 2, x: 3 } satisfies Record<HoldMode, number>;
 
-/** Until when, at most, an owner may rely on a lock that it asked for in these acts. */
+/** Returns the latest time until which an owner can rely on a lock that it requested in these operations. */
 export function reliableUntil(operations: readonly LockOperation[]): number {
   const ends = operations.map(({ verb, hold_ms, requestedAt }) =>
     verb === 'acquire' && hold_ms > 0 ? requestedAt + hold_ms * (1 - CLOCK_DRIFT_MAX) : Number.POSITIVE_INFINITY,
@@ -37,7 +39,9 @@ export function reliableUntil(operations: readonly LockOperation[]): number {
   return Math.min(...ends);
 }
 
-/** The beliefs between the looks of one owner at one lock, which come in order of time. */
+/**
+ * Returns the intervals between consecutive observations of one lock by one owner. The input must be sorted by time.
+ */
 export function toHoldIntervals(observations: readonly HoldObservation[], until: number): HoldInterval[] {
   const intervals: HoldInterval[] = [];
   observations.forEach((observation, i) => {
@@ -50,7 +54,7 @@ export function toHoldIntervals(observations: readonly HoldObservation[], until:
   return intervals;
 }
 
-/** Pairs of beliefs of different owners that exclude each other and were held at one time. */
+/** Returns the pairs of overlapping intervals that have different owners and incompatible modes. */
 export function findConflicts(intervals: readonly HoldInterval[]): [HoldInterval, HoldInterval][] {
   const pairs: [HoldInterval, HoldInterval][] = [];
   for (const lockIntervals of groupByKey(intervals, ({ lock }) => lock).values()) {

@@ -1,10 +1,12 @@
-/** Numbered messages whose length and content follow from their number, so that none can be taken for another or be changed unnoticed. */
+/**
+ * Generates numbered message bodies whose length and content derive from the number, to detect mix-ups and corruption.
+ */
 import { randomFillSync } from 'node:crypto';
 
-/** Of the number that a body begins with. */
+/** The size of the number at the start of each body. */
 const NUMBER_BYTES = 6;
 const POOL_BYTES = 1 << 20;
-/** Numbers next to each other give lengths and contents that are not: odd, and close to 2^32 over the golden ratio. */
+/** Gives adjacent numbers unrelated lengths and contents. It is odd, and close to 2^32 divided by the golden ratio. */
 const HASH_MULTIPLIER = 0x9e3779b1;
 
 export class MessageBodies {
@@ -12,7 +14,7 @@ export class MessageBodies {
   readonly #maxBytes: number;
   readonly #pool = randomFillSync(Buffer.alloc(POOL_BYTES));
 
-  /** Of `least` to `most` bytes; at least 6, and less than a MiB. */
+  /** Bodies have `minBytes` to `maxBytes` bytes. Both must be at least 6 and less than 1 MiB. */
   constructor(minBytes: number, maxBytes: number) {
     this.#minBytes = minBytes;
     this.#maxBytes = maxBytes;
@@ -25,7 +27,7 @@ export class MessageBodies {
     return body;
   }
 
-  /** The number of a message that came out of the queue. @throws Error when it is not as it was when it went in */
+  /** Checks a dequeued body and returns its number. @throws Error if the body differs from the generated one */
   verify(body: unknown): number {
     if (!Buffer.isBuffer(body) || body.length < NUMBER_BYTES)
       throw new Error(`dequeued a body that was never enqueued: ${body}`);

@@ -1,6 +1,7 @@
 /**
- * `caches`: owners, backups and sharers of a key, and the leader of its shard, are killed or stand still beyond their sessions, one after the
- * other, while clients read and write through the caches of all nodes. Every key has to look like one register.
+ * Soak test `caches`: kills, or pauses beyond its session's TTL, a key's owner, backup replica, sharer or shard leader,
+ * one at a time. Clients read and write through the caches of all nodes, and every key must behave as a linearizable
+ * register.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NearCache } from '../../protocol/client/index.js';
@@ -15,7 +16,7 @@ import { formatCount, formatSeconds } from './figures.js';
 import type { CriterionResult } from './finding.js';
 
 export interface CacheSoakConfig {
-  /** Faults of each kind. */
+  /** The number of faults of each kind. */
   readonly rounds: number;
   readonly seed: number;
 }
@@ -24,35 +25,34 @@ export const CACHE_SOAK_DEFAULTS: CacheSoakConfig = { rounds: 10, seed: 1 };
 
 const SHARDS = 8;
 const CLIENT_COUNT = 4;
-/** Of one round; the next one has others, so that no history gets long. */
+/** Each round uses new keys, to keep the history of each key short. */
 const KEYS_PER_ROUND = 4;
-/** Between two calls of a client: the histories have to be checked. */
+/** The delay between two calls of a client, which keeps the histories small enough to check. */
 const CALL_INTERVAL_MS = 4;
-/** Before a fault, and after the key was written again. */
+/** How long the load runs before each fault, and after recovery. */
 const FAULT_FREE_MS = 1500;
-/** A cache that stands still for so long has lost its session. */
+/** A pause long enough for a cache's session to expire. */
 const NODE_PAUSE_MS = 5000;
-/** Until a write of the key succeeds again. */
+/** Maximum wait until a key accepts a write again. */
 const RECOVERY_TIMEOUT_MS = 30_000;
 const CALL_TIMEOUT_MS = 8000;
-/** Of those that look for the end of a gap: a node that stands still does not answer. */
+/** Timeout of the calls that probe for recovery. It is short because a paused node does not respond. */
 const PROBE_TIMEOUT_MS = 1000;
 
 const ROLES = ['owner', 'backup', 'sharer', 'leader'] as const;
 const FAULT_ACTIONS = ['kill', 'pause'] as const;
 type CacheFault = { readonly role: (typeof ROLES)[number]; readonly action: (typeof FAULT_ACTIONS)[number] };
 
-/** What a run came to. */
 export interface CacheSoakResult {
   readonly calls: number;
   readonly unknown: number;
-  /** What no order explains, one key after the other; '' when all is well. */
+  /** The linearizability violations that were found. Empty if there are none. */
   readonly violation: string;
-  /** From each fault to the next write of the key that it concerned, ms. */
+  /** The time from each fault to the next successful write of the affected key. */
   readonly outages: readonly { readonly fault: string; readonly ms: number }[];
 }
 
-/** Goes through it and tells of each fault. */
+/** Runs the soak test and reports each fault. */
 export async function runCacheSoak(
   { rounds, seed }: CacheSoakConfig,
   report: (line: string) => void,
@@ -108,7 +108,7 @@ export async function runCacheSoak(
   return { calls, unknown, violation, outages };
 }
 
-/** The work of all clients on the keys of one fault. */
+/** Runs and records the calls of all clients on the keys that are used during one fault. */
 class CacheFaultRound {
   readonly recorder = new HistoryRecorder<RegisterInput, RegisterOutput>();
   isOver = false;
@@ -131,7 +131,7 @@ class CacheFaultRound {
     }
   }
 
-  /** Writes something that nobody else writes. True when that is certain. */
+  /** Writes a unique value. Resolves with true if the write was acknowledged. */
   write(cache: NearCache<string> | ReturnType<Cluster['cache']>, name: string, key: string): Promise<boolean> {
     const value = `${++this.#lastValue}`;
     return this.#recordCall(name, key, { op: 'write', value }, async () => {
@@ -160,13 +160,13 @@ class CacheFaultRound {
   }
 }
 
-/** The node whose cache has this part in a key. */
+/** Finds a node whose cache has the given role for a key. */
 async function findNodeWithRole(control: Cluster, key: string, role: CacheFault['role']): Promise<string> {
   const nodes = control.members.map(({ id }) => id);
   for (const end = performance.now() + RECOVERY_TIMEOUT_MS; performance.now() < end; ) {
     const lines = await Promise.all(
       nodes.map(async (node) => {
-        // A link may just have been made anew.
+        // The request can fail if the connection was just re-established.
         const response = await control.admin('lines', { key }, { node }).catch(() => ({ value: [] }));
         const [line] = response.value as (readonly [string, string, number, number])[];
         return { node, state: line?.[1] ?? 'I', backup: line?.[3] ?? 0 };
@@ -185,7 +185,7 @@ async function findNodeWithRole(control: Cluster, key: string, role: CacheFault[
   throw new Error(`no node has the role ${role} for ${key}`);
 }
 
-/** How a key stands in its shard and on the nodes, for whoever has to find out why it is closed. */
+/** Describes a key's state in its shard and on each node, to diagnose why the key is unavailable. */
 async function describeKeyState(control: Cluster, key: string): Promise<string> {
   const valueOrError = (run: Promise<{ readonly value: unknown }>) =>
     run.then(
@@ -202,7 +202,7 @@ async function describeKeyState(control: Cluster, key: string): Promise<string> 
   return JSON.stringify({ group, leader: control.leaderOf(group), told });
 }
 
-/** Writes the key until that succeeds: how long after the fault that was, ms. */
+/** Retries a write of the key until it succeeds. Returns the time since the fault in ms. */
 async function writeUntilAccepted(
   control: Cluster,
   name: string,
@@ -219,10 +219,10 @@ async function writeUntilAccepted(
   );
 }
 
-/** The longest that a key may be closed: the session of its owner, and a new leader that counts anew. */
+/** The longest that a key can be unavailable: its owner's session TTL, which restarts if a new leader is elected. */
 const OUTAGE_MS_MAX = 5000;
 
-/** The rows for a table. */
+/** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluateCacheSoak({ calls, unknown, violation, outages }: CacheSoakResult): CriterionResult[] {
   const longest = outages.reduce((longestSoFar, outage) => (outage.ms > longestSoFar.ms ? outage : longestSoFar), {
     fault: '',

@@ -1,24 +1,24 @@
-/** A resource outside of the cluster that several clients change under a lock: one that looks at fencing tokens, or one that does not. */
+/** A counter outside the cluster that clients update under a lock. It either checks fencing tokens or ignores them. */
 
-/** What a cell is asked: to tell its value, or to take a new one. */
+/** A read or write of an external counter. */
 export interface CounterRequest {
   readonly cell: string;
-  /** The token of the lock that is held; a cell that does not look at tokens is told it all the same. */
+  /** The fencing token of the caller's lock. It is also sent to a counter that ignores tokens. */
   readonly token: number;
-  /** null: a read. */
+  /** The value to write, or null for a read. */
   readonly value: number | null;
 }
 
-/** The value as it is now; null: refused, it has seen a greater token. */
+/** The counter's current value, or null if it rejected the request because it has seen a higher token. */
 export type CounterReply = number | null;
 
-/** A number that everybody raises by one. */
+/** A number that clients increment with a separate read and write, so that lost updates can be counted. */
 export class ExternalCounter {
   readonly #isFenced: boolean;
   #value = 0;
   #writes = 0;
   #rejections = 0;
-  /** The greatest token seen, by readers too. */
+  /** The highest fencing token of any read or write so far. */
   #highestToken = 0;
 
   constructor(isFenced: boolean) {
@@ -46,7 +46,7 @@ export class ExternalCounter {
     return this.#rejections;
   }
 
-  /** Writes that others wrote over without having read them. */
+  /** The number of lost updates: writes that another client overwrote without having read them. */
   get lostUpdates(): number {
     return this.#writes - this.#value;
   }

@@ -1,4 +1,7 @@
-/** `costs`: what one more of anything takes when there are ten, a thousand and a hundred thousand: time, processor, memory, disk, and the start of a node. */
+/**
+ * Soak test `costs`: measures latency, CPU time, memory, disk use and node restart time with ten, a thousand and a
+ * hundred thousand resources of each kind.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { readProcessCpu, readRssAnon } from '../../tui/bench/proc.js';
@@ -10,13 +13,13 @@ import { hasNodeCaughtUp } from './ready.js';
 
 export interface CostsConfig {
   readonly kinds: readonly ResourceKind[];
-  /** How many there are when it is measured, ascending. */
+  /** The resource counts at which to measure, in ascending order. */
   readonly levels: readonly number[];
-  /** By how many more it is measured. */
+  /** The number of resources that are added and timed at each level. */
   readonly samples: number;
 }
 
-/** Of each kind, another one. */
+/** For each kind of resource, a function that creates one more. */
 const RESOURCE_CREATORS = {
   file: (client, n) => client.files.put(`file-${n}`, Buffer.from(`${n}`)),
   key: (client, n) => client.cache().set(`key-${n}`, n),
@@ -29,28 +32,28 @@ const RESOURCE_CREATORS = {
 export type ResourceKind = keyof typeof RESOURCE_CREATORS;
 export const RESOURCE_KINDS = Object.keys(RESOURCE_CREATORS) as readonly ResourceKind[];
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const COSTS_DEFAULTS: CostsConfig = { kinds: RESOURCE_KINDS, levels: [10, 1000, 100_000], samples: 200 };
 
-/** A cluster takes no more of these, but for some that are measured. */
+/** Maximum levels, set just below the cluster's limits to leave capacity for the samples. */
 const LEVEL_MAX: { readonly [kind in ResourceKind]?: number } = { client: 900, file: 99_000, lock: 99_000 };
 const IN_FLIGHT = 64;
-/** After this, checkpoints are written and memory is given back, ms. */
+/** Idle time before a measurement, so that nodes write checkpoints and free memory. */
 const IDLE_MS = 10_000;
 
-/** One row of the table. */
+/** The measurements for one kind of resource at one level. */
 interface CostMeasurement {
   readonly kind: ResourceKind;
   readonly count: number;
-  /** One more, median. */
+  /** The median latency of adding one resource. */
   readonly ms: number;
-  /** Of all nodes together, for one more. */
+  /** The CPU time to add one resource, summed over all nodes. */
   readonly cpu_ms: number;
-  /** Of the node that takes most. */
+  /** The highest RssAnon of any node, in bytes. */
   readonly memory: number;
-  /** Of one node. */
+  /** The disk use of one node, in bytes. */
   readonly disk: number;
-  /** From the start of a node until it takes part, and until it has what the others have. */
+  /** The time from a node's restart until it is listening, and until it has caught up. */
   readonly start_ms: number;
   readonly caughtUp_ms: number;
 }

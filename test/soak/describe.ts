@@ -1,7 +1,7 @@
-/** What the soak tells people. */
+/** Formats the result of a lock soak run. */
 import type { LockSoakResult } from './locks.js';
 
-/** One line for a run, and one for each promise that was broken. */
+/** Returns one summary line for the run, and one line for each violated guarantee. */
 export function formatLockSoakResult(seed: number, result: LockSoakResult): string {
   const { operationCount, acquires, faultCounts, gap_ms, fenced, unfenced, allFree_ms, violations, evidencePath } =
     result;

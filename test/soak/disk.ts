@@ -1,4 +1,4 @@
-/** `disk`: very many small commands, and how much of the disk they take meanwhile. */
+/** Soak test `disk`: measures peak disk use while the cluster executes millions of small commands. */
 import { TestCluster } from '../integration/cluster.js';
 import { MessageBodies } from './bodies.js';
 import { formatCount, formatMib, MIB } from './figures.js';
@@ -10,17 +10,17 @@ export interface DiskSoakConfig {
   readonly commands: number;
   readonly log_budget: number;
   readonly segment_bytes: number;
-  /** In the queue all the time. */
+  /** The number of messages that stay in the queue throughout the run. */
   readonly messages: number;
-  /** Of a message. */
+  /** The size of one message. */
   readonly bytes: number;
 }
 
-/** Pairs of commands under way. */
+/** The number of enqueue-dequeue pairs in flight. */
 const IN_FLIGHT = 512;
 const LOG_BUDGET_FACTOR_MAX = 3;
 
-/** Goes through it and tells how it goes on. */
+/** Runs the soak test and reports its progress. */
 export async function runDiskSoak(config: DiskSoakConfig, report: (line: string) => void): Promise<CriterionResult[]> {
   const { commands, log_budget, segment_bytes, messages, bytes } = config;
   const flags = ['--log-budget', `${log_budget}`, '--segment-bytes', `${segment_bytes}`];
@@ -51,7 +51,7 @@ export async function runDiskSoak(config: DiskSoakConfig, report: (line: string)
   ];
 }
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const DISK_SOAK_DEFAULTS: DiskSoakConfig = {
   commands: 10_000_000,
   log_budget: 512 * MIB,

@@ -1,4 +1,7 @@
-/** `files-join`: a fourth node joins a cluster that has many files, while clients put, get and enqueue at their pace. It has to get each byte once. */
+/**
+ * Soak test `files-join`: a fourth node joins a cluster that has many files, under a steady load of puts, gets and
+ * enqueues. The new node must receive each byte only once.
+ */
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
@@ -14,12 +17,12 @@ import { type PhaseLatencies, SteadyLoad } from './steady.js';
 import { MessageStream } from './stream.js';
 
 export interface FilesJoinConfig {
-  /** Of all files that are there before. */
+  /** The total size of the files that are stored before the node joins. */
   readonly bytes: number;
-  /** Puts and gets of small files, and of messages in and out of a queue. */
+  /** The rate of puts and gets of small files, and the rate of enqueues and dequeues. */
   readonly files_per_s: number;
   readonly commands_per_s: number;
-  /** How long the load is measured before the node joins, s. */
+  /** How long latency is measured before the node joins. */
   readonly seconds: number;
 }
 
@@ -30,41 +33,42 @@ export const FILES_JOIN_DEFAULTS: FilesJoinConfig = {
   seconds: 10,
 };
 
-/** A quarter of the bytes is in files of each of these sizes, or in one file. */
+/** Each file size accounts for a quarter of the stored bytes. A size that exceeds this quarter is reduced to it. */
 const FILE_SIZES = [256 * MIB, 16 * MIB, MIB, 64 << 10];
 const CONCURRENT_PUTS = 4;
 const CONCURRENT_GETS = 8;
-/** Small files that the load puts again and again, and their sizes. */
+/** The number of small files that the load overwrites repeatedly, and the range of their sizes. */
 const SMALL_FILE_COUNT = 200;
 const SMALL_FILE_BYTES = { min: 100, max: 8192 } as const;
 const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
 const CALL_TIMEOUT_MS = 60_000;
 const JOIN_TIMEOUT_MS = 900_000;
 const POLL_INTERVAL_MS = 200;
-/** What may be sent to the node, as a share of what it lacks; and the memory that a process may take, bytes. */
+/**
+ * Pass criteria: the maximum ratio of bytes sent to the new node to bytes that it stores, and a node's maximum memory.
+ */
 const TRANSFER_RATIO_MAX = 1.05;
 const MEMORY_BYTES_MAX = 200e6;
 
-/** What a run came to. */
 interface FilesJoinResult {
   readonly files: number;
-  /** Of what the node got, and of what it has in the end. */
+  /** The bytes that the new node received, and the bytes that it stores at the end. */
   readonly receivedBytes: number;
   readonly storedBytes: number;
   readonly joined_ms: number;
-  /** The first command that failed; '' when none did. */
+  /** The error of the first failed command. Empty if none failed. */
   readonly failure: string;
   readonly before: readonly PhaseLatencies[];
   readonly during: readonly PhaseLatencies[];
-  /** Files that are at the node what they were when they were put. */
+  /** The number of files that have the correct hash when read from the new node. */
   readonly intactFiles: number;
-  /** What it says of its own chunks. */
+  /** The number of chunks that the new node verified, and the number that were missing or corrupt. */
   readonly checked: number;
   readonly bad: number;
   readonly memory: number;
 }
 
-/** Goes through it and tells how it goes on. */
+/** Runs the soak test and reports its progress. */
 export async function runFilesJoin(config: FilesJoinConfig, report: (line: string) => void): Promise<FilesJoinResult> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   using memory = PeakUsage.ofMemory(cluster);
@@ -122,7 +126,7 @@ export async function runFilesJoin(config: FilesJoinConfig, report: (line: strin
   };
 }
 
-/** The rows for a table. */
+/** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluateFilesJoin({ bytes }: FilesJoinConfig, run: FilesJoinResult): CriterionResult[] {
   const { files, receivedBytes, storedBytes, joined_ms, failure, before, during, intactFiles, checked, bad, memory } =
     run;
@@ -155,7 +159,7 @@ export function evaluateFilesJoin({ bytes }: FilesJoinConfig, run: FilesJoinResu
   ];
 }
 
-/** Puts so many bytes, in files of all sizes; the SHA-256 of each, by its path. */
+/** Stores `bytes` bytes in files of all sizes. Returns the SHA-256 of each file by its path. */
 async function storeFiles(client: Cluster, bytes: number): Promise<Map<string, string>> {
   const hashes = new Map<string, string>();
   const bytesPerSize = bytes / FILE_SIZES.length;
@@ -180,7 +184,7 @@ async function* randomChunks(size: number, onChunk: (piece: Buffer) => void): As
   }
 }
 
-/** Resolves when the node has all that the others have. */
+/** Adds the node to the cluster, and waits until it has all files. */
 async function joinAndAwaitFiles(
   cluster: TestCluster,
   client: Cluster,
@@ -201,7 +205,7 @@ async function joinAndAwaitFiles(
   await until(`${id} has all files`, hasAllFiles, () => cluster.tail(), JOIN_TIMEOUT_MS);
 }
 
-/** Bytes of chunks that a node asked for and that others brought it, and of those that it has; and versions that it lacks. */
+/** Reads a node's file metrics: chunk bytes fetched, bytes pushed to it, chunk bytes stored, and versions missing. */
 async function readFileMetrics(client: Cluster, node: string) {
   const { value } = await client.admin('metrics', { pattern: 'concord_*' }, { node });
   const rows = value as readonly (readonly [string, unknown, number])[];
@@ -222,12 +226,12 @@ async function verifyChunks(client: Cluster, node: string): Promise<{ checked: n
   }
 }
 
-/** A few small files that are put again and again, and read. What comes out has to be something that went in there. */
+/** Repeatedly overwrites and reads a few small files. Each read must return content that was written to that path. */
 class SmallFileLoad {
   readonly #bodies = new MessageBodies(SMALL_FILE_BYTES.min, SMALL_FILE_BYTES.max);
   readonly #client: Cluster;
   #lastNumber = 0;
-  /** Those that were put and not read since. */
+  /** The indexes of the files that were written and not yet read. */
   readonly #unread: number[] = [];
 
   constructor(client: Cluster) {

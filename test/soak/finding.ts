@@ -1,13 +1,13 @@
-/** What was asked of a cluster and what was found: one line each, as rows of a table in Markdown. */
+/** Reports the progress of a soak test, and formats its results as a Markdown table. */
 
-/** A promise, and what became of it. */
+/** One pass criterion of a soak test, the observed result, and whether the criterion was met. */
 export interface CriterionResult {
   readonly criterion: string;
   readonly observed: string;
   readonly passed: boolean;
 }
 
-/** The rows of a table. */
+/** Formats the results as a Markdown table. */
 export function formatResultTable(results: readonly CriterionResult[]): string {
   const rows = results.map(
     ({ criterion, observed, passed }) => `| ${criterion} | ${observed} | ${passed ? 'yes' : '**NO**'} |`,
@@ -15,7 +15,7 @@ export function formatResultTable(results: readonly CriterionResult[]): string {
   return ['| Criterion | Observed | Passed |', '|---|---|---|', ...rows].join('\n');
 }
 
-/** Says something of how a run goes on, with the time since it began. */
+/** Returns a function that prints a progress line, prefixed with the seconds since this call. */
 export function createProgressReporter(): (line: string) => void {
   const startedAt = performance.now();
   return (line) => console.log(`${((performance.now() - startedAt) / 1000).toFixed(0).padStart(5)} s  ${line}`);

@@ -1,4 +1,7 @@
-/** `guests`: clients that come, do a little, leave nothing behind and go, for as long as one likes. What nodes take meanwhile has to stay what it was. */
+/**
+ * Soak test `guests`: short-lived clients connect, run a few commands, clean up and disconnect. The nodes' memory use,
+ * disk use and latency must not grow over time.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
@@ -14,27 +17,29 @@ export interface ClientChurnConfig {
 
 export const CLIENT_CHURN_DEFAULTS: ClientChurnConfig = { minutes: 30, commands_per_s: 1000, memory_budget: 256 * MIB };
 
-/** Memory that a node may take beside its budget, as configs/README.md has it. */
+/** The memory that a node can use in addition to its budget, as documented in configs/README.md. */
 const MEMORY_OVERHEAD_BYTES = 100 * MIB;
-/** By how much the last third of a run may be above the second: in the first, everything is filled. */
+/**
+ * The maximum ratio of a run's last third to its second third. The first third is ignored because buffers fill in it.
+ */
 const GROWTH_MAX = 1.1;
-/** Messages and locks of one guest. */
+/** The number of messages, and of locks, that each client uses. */
 const ITEMS_PER_CLIENT = 10;
-/** What a guest asks for: two commands for each message and lock, and its session, which begins and ends. */
+/** Two commands for each message and each lock, plus opening and closing the session. */
 const COMMANDS_PER_CLIENT = 4 * ITEMS_PER_CLIENT + 2;
 const CONCURRENT_CLIENTS_MAX = 100;
 const TIMEOUT_MS = 60_000;
 
-/** A minute of it. */
+/** The measurements of one minute of the run. */
 interface MinuteSample {
   readonly memory: number;
   readonly disk: number;
-  /** Of enqueues, ms. */
+  /** Enqueue latencies, in ms. */
   readonly latencies: readonly number[];
   readonly clientCount: number;
 }
 
-/** Goes through it and tells how it goes on. */
+/** Runs the soak test and reports its progress. */
 export async function runClientChurn(
   config: ClientChurnConfig,
   report: (line: string) => void,
@@ -59,7 +64,7 @@ export async function runClientChurn(
     disk.clear();
     while (currentMinute() === minute && failure === undefined) {
       const due = ((performance.now() - startedAt) / 1000) * (config.commands_per_s / COMMANDS_PER_CLIENT);
-      // What was late is not made up for: the load is to be steady.
+      // Start the next client only when it is due and the concurrency limit allows it, to keep the load steady.
       if (startedClients >= due || activeClients.size >= CONCURRENT_CLIENTS_MAX) {
         await sleep(5);
         continue;
@@ -81,7 +86,7 @@ export async function runClientChurn(
   return minutes;
 }
 
-/** One guest, from its connection to its end. */
+/** Runs one short-lived client from connect to close. */
 async function runClient(nodes: readonly string[], number: number, latencies: number[]): Promise<void> {
   const client = await connect({ nodes: [...nodes], clientId: `guest-${number}`, cluster: 'guests' });
   const options = { timeout_ms: TIMEOUT_MS };

@@ -1,4 +1,7 @@
-/** A process with some clients that produce and work: `job-worker <plan as JSON>`. It says, is told and ends as `lock-worker` does. */
+/**
+ * A child process with several clients that produce and process jobs: `job-worker <config as JSON>`. It uses the same
+ * IPC messages and lifecycle as `lock-worker`.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { Dice } from '../simulation/swarm.js';
@@ -9,11 +12,11 @@ import { Journal } from './journal.js';
 import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';
 import { createJobEnvironment } from './work-world.js';
 
-/** Time for a first connection, ms: nodes may be down for a while. */
+/** The timeout for the first connection is long, because nodes may be down for a while. */
 const CONNECT_TIMEOUT_MS = 60_000;
-/** Things that one client does at a time. */
+/** The number of concurrent operations of each client. */
 const CONCURRENCY = 8;
-/** Between two of them, at most, ms. */
+/** The maximum random delay between two operations. */
 const DELAY_MS_MAX = 200;
 
 async function runWorker({ nodes, ttl_ms, clients, seed, journal: path }: WorkerProcessConfig): Promise<void> {

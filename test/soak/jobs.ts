@@ -1,6 +1,6 @@
 /**
- * `workers`: clients in processes of their own produce and work while one kind of fault befalls the cluster again and again, and the processes are killed
- * at random. Then all queues are emptied, and what everybody was told is judged.
+ * Soak test `workers`: client processes produce and process jobs, and are killed at random, while one kind of fault is
+ * injected repeatedly. At the end, all queues are drained and the clients' history is checked.
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -29,43 +29,42 @@ export interface JobSoakConfig {
   readonly seed: number;
 }
 
-/** What a run came to. */
 export interface JobSoakResult extends JobCheckResult {
   readonly fault: JobFault;
   readonly faultCount: number;
-  /** Processes of workers that were killed. */
+  /** The number of worker processes that were killed. */
   readonly killedProcesses: number;
   readonly produced: number;
   readonly deliveries: number;
   readonly acknowledged: number;
-  /** The longest time in which nobody acknowledged anything, ms. */
+  /** The longest interval without any acknowledgement. */
   readonly gap_ms: number;
 }
 
 const SHARDS = 8;
 const PROCESS_COUNT = 4;
 const CLIENTS_PER_PROCESS = 2;
-/** Sessions of the clients, ms. */
+/** The TTL of the clients' sessions. */
 const TTL_MS = 2000;
-/** What a fault takes, and the calm after it, ms. */
+/** The ranges for the duration of a fault, and for the fault-free interval after it. */
 const FAULT_DURATION_MS = [1000, 4000] as const;
 const FAULT_FREE_MS = [1000, 3000] as const;
-/** Between two processes of workers that are killed, ms. */
+/** The range for the interval between two kills of worker processes. */
 const KILL_INTERVAL_MS = [3000, 8000] as const;
-/** Until everything is done once all is well, ms: what failed waits for longer each time. */
+/** Timeout for draining the queues after the faults. It is long because failed jobs are retried with backoff. */
 const DRAIN_TIMEOUT_MS = 120_000;
 const CALL_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 100;
 const SESSION_POLL_INTERVAL_MS = 300;
 
-/** The node that leads the shard of a queue, and all nodes. */
+/** The inputs for choosing a fault: a random source, the leader of a queue's shard, and all nodes. */
 interface FaultContext {
   readonly random: SoakRandom;
   readonly leader: string;
   readonly nodes: readonly string[];
 }
 
-/** One fault after the other, each of that kind. */
+/** For each kind of fault, a function that picks the next fault. Null means that a member is replaced instead. */
 const FAULT_GENERATORS = {
   'leader killed': ({ leader }: FaultContext): SoakFault => ({ kind: 'kill', nodes: [leader] }),
   'follower cut off': ({ random, leader, nodes }: FaultContext): SoakFault => ({
@@ -89,7 +88,7 @@ const FAULT_GENERATORS = {
 export type JobFault = keyof typeof FAULT_GENERATORS;
 export const JOB_FAULTS = Object.keys(FAULT_GENERATORS) as JobFault[];
 
-/** Goes through it and tells of each fault. */
+/** Runs the soak test and reports each fault. */
 export async function runJobSoak(
   { fault, seconds: duration_s, seed }: JobSoakConfig,
   report: (line: string) => void,
@@ -137,7 +136,7 @@ export async function runJobSoak(
   await workers.stop();
   const record = new JobJournal();
   const drainedAt = await drainQueues(control, record);
-  // One that was killed early has written none.
+  // A process that was killed early has no journal.
   for (const path of workers.journals.filter((journal) => existsSync(journal)))
     for (const line of readJournal<JobJournalLine>(path)) record.add(line);
   const { history } = record;
@@ -166,7 +165,7 @@ export async function runJobSoak(
   };
 }
 
-/** The rows for a table. */
+/** Evaluates a run against the pass criteria. */
 export function evaluateJobSoak({
   violations,
   lost,
@@ -186,14 +185,14 @@ export function evaluateJobSoak({
   };
 }
 
-/** Writes down all that is known, for whoever has to find out what went wrong. Returns the file. */
+/** Writes the history, the injected faults and the node logs to a file for debugging. Returns the file's path. */
 function saveEvidence(facts: object, { faultLog }: SoakFaultInjector, cluster: TestCluster): string {
   const path = join(tmpdir(), `concord-soak-workers-${process.pid}.json`);
   writeFileSync(path, JSON.stringify({ ...facts, deeds: faultLog, nodes: cluster.tail().split('\n') }, null, 1));
   return path;
 }
 
-/** A node joins, and another one leaves once that has its share. */
+/** Adds a node to the cluster, then removes a random member and waits until it has left. */
 async function replaceMember(cluster: TestCluster, control: Cluster, random: SoakRandom): Promise<string> {
   const members = [...cluster.nodes.keys()];
   const id = `n${members.length + 1}`;
@@ -213,7 +212,7 @@ async function listMembers(control: Cluster): Promise<string[]> {
   return (value as string[][]).filter(([, , , state]) => state === 'member').map(([id = '']) => id);
 }
 
-/** Takes all that is left and acknowledges it: when nothing was there any more. */
+/** Consumes and acknowledges all remaining messages. Returns the time at which all queues were empty. */
 async function drainQueues(control: Cluster, record: JobJournal): Promise<number> {
   const env = createJobEnvironment(new WorkDice(seededRandom(1)), (line) => record.add(line));
   const worker = new JobClient(control, env);
@@ -231,7 +230,7 @@ async function drainQueues(control: Cluster, record: JobJournal): Promise<number
   return now();
 }
 
-/** When sessions were last known to live. */
+/** Records when each session was last known to be alive. */
 class SessionTracker {
   readonly #control: Cluster;
   readonly #lastSeenAt = new Map<number, number>();
@@ -240,7 +239,7 @@ class SessionTracker {
     this.#control = control;
   }
 
-  /** Looks now and then until `signal` is aborted. While nobody answers nothing is known. */
+  /** Polls the session list until `signal` is aborted. A failed poll records nothing. */
   async pollUntil(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       await this.poll(CALL_TIMEOUT_MS).catch(() => {});
@@ -254,6 +253,6 @@ class SessionTracker {
     for (const [id] of value as [number][]) this.#lastSeenAt.set(id, requestedAt);
   }
 
-  /** It may have ended by that time: it was not seen after it. */
+  /** True if the session may have ended by the time `by`, because it was not seen alive after that time. */
   readonly mayHaveEnded = (session: number, by: number): boolean => (this.#lastSeenAt.get(session) ?? 0) < by;
 }

@@ -1,38 +1,38 @@
 /**
- * What clients in processes of their own did, saw and were told, line by line. A line is handed to the operating system at once, so that
- * kill -9 takes none back. Times are of CLOCK_MONOTONIC, which all processes of a machine share.
+ * A journal of the requests, responses and observations of a client process. Each record is passed to the operating
+ * system immediately, so SIGKILL loses none. Times come from CLOCK_MONOTONIC, which all processes on a machine share.
  */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import type { HoldMode } from '../simulation/history/holds.js';
 
-/** A client asks for something. All times in ms, taken before. */
+/** Records a lock request. `at` is taken before the request is sent, in ms. */
 export interface RequestRecord {
   readonly kind: 'asked';
-  /** Unique in its journal. */
+  /** The operation's number, unique within its journal. */
   readonly op: number;
   readonly at: number;
   readonly client: string;
-  /** Unique in the run. */
+  /** The ID of the lock owner, unique within the run. */
   readonly owner: string;
   readonly verb: 'acquire' | 'convert' | 'release';
   readonly locks: readonly (readonly [string, HoldMode])[];
-  /** The cluster takes it away after so long; 0: never. */
+  /** The time after which the cluster revokes the lock, or 0 for no limit. */
   readonly hold_ms: number;
 }
 
-/** It was told what came of it, in the words of the catalogue. The time is taken after. */
+/** Records the outcome of a lock request. `at` is taken after the response has arrived. */
 export interface ResponseRecord {
   readonly kind: 'told';
   readonly op: number;
   readonly at: number;
-  /** '' when it was done. */
+  /** The error code, or an empty string on success. */
   readonly code: string;
   readonly definite: boolean;
-  /** Of an acquire or a convert, in the order asked. */
+  /** The fencing tokens of an acquire or convert, in the order of the requested locks. */
   readonly tokens: readonly number[];
 }
 
-/** A client asked its handle, after the time noted, and was told that the lock is held. */
+/** Records that a lock handle reported the lock as held. `at` is taken before the handle is checked. */
 export interface ObservationRecord {
   readonly kind: 'saw';
   readonly at: number;
@@ -44,12 +44,12 @@ export interface ObservationRecord {
 
 export type JournalRecord = RequestRecord | ResponseRecord | ObservationRecord;
 
-/** ms, the same in all processes. */
+/** Returns the monotonic time in ms, which is comparable across all processes on this machine. */
 export function now(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** Writes a journal, of locks or of something else. */
+/** Appends records to a journal file, as one JSON object per line. */
 export class Journal<L = JournalRecord> {
   readonly #file: number;
 
@@ -66,7 +66,7 @@ export class Journal<L = JournalRecord> {
   }
 }
 
-/** All lines of a journal whose writer may have been killed. */
+/** Reads all complete records of a journal. The last line can be incomplete if the writer was killed. */
 export function readJournal<L = JournalRecord>(path: string): L[] {
   const completeLines = readFileSync(path, 'utf8').split('\n').slice(0, -1);
   return completeLines.map((line) => JSON.parse(line) as L);

@@ -1,29 +1,29 @@
-/** Holds the story of a run against what locks promise. */
+/** Checks the history of a soak run against the guarantees of locks. */
 import { checkLinearizable } from '../simulation/history/check.js';
 import { groupByKey } from '../simulation/history/history.js';
 import { multiModeLockModel } from '../simulation/history/modes.js';
 import { findConflicts, type HoldInterval, reliableUntil, toHoldIntervals } from './beliefs.js';
 import { type LockHistory, type LockOperation, splitByOwnerAndLock, toHoldOperations } from './story.js';
 
-/** How much of a story is shown around what broke a promise, ms. */
+/** How much of the history is shown before and after a violation. */
 const EXCERPT_RADIUS_MS = 3000;
 
-/** A promise that was broken. */
+/** A violated guarantee. */
 export interface LockViolation {
   readonly guarantee: 'exclusion' | 'fencing' | 'linearizability' | 'leak' | 'lost update' | 'process';
-  /** A few lines for people. */
+  /** A human-readable description of the violation. */
   readonly description: string;
   readonly lock: string;
-  /** When, ms; the story around it is shown. null: all of it. */
+  /** The time of the violation in ms, around which the history is shown. If null, the whole history is shown. */
   readonly at: number | null;
 }
 
-/** What was broken, the first of each kind. Empty: nothing. */
+/** Returns the first violation of each guarantee, or an empty array if there is none. */
 export function checkLockHistory(history: LockHistory): LockViolation[] {
   return [...checkExclusion(history), ...checkFencing(history), ...checkLinearizability(history)];
 }
 
-/** No two clients believed at one time what excludes each other. */
+/** Checks that no two clients relied on incompatible holds of a lock at the same time. */
 function checkExclusion(history: LockHistory): LockViolation[] {
   const intervals = splitByOwnerAndLock(history).flatMap(({ operations, observations }) =>
     toHoldIntervals(observations, reliableUntil(operations)),
@@ -35,7 +35,7 @@ function checkExclusion(history: LockHistory): LockViolation[] {
   return [{ guarantee: 'exclusion', description, lock: first.lock, at: second.from }];
 }
 
-/** Whoever was given a lock alone after another has the greater token, and nobody has that of another. */
+/** Checks that each exclusive grant has a higher token than all earlier ones, and that no two owners share a token. */
 function checkFencing({ operations }: LockHistory): LockViolation[] {
   const byLock = groupByKey(
     operations.filter(({ ending }) => ending === 'ok').flatMap(exclusiveGrantsOf),
@@ -74,7 +74,7 @@ function checkFencing({ operations }: LockHistory): LockViolation[] {
   return [];
 }
 
-/** It looks as if each operation had happened at one instant. */
+/** Checks that the lock operations are linearizable. */
 function checkLinearizability(history: LockHistory): LockViolation[] {
   const { verdict, object, explanation, longest } = checkLinearizable(
     multiModeLockModel,
@@ -84,7 +84,7 @@ function checkLinearizability(history: LockHistory): LockViolation[] {
   return [{ guarantee: 'linearizability', description: explanation, lock: object, at: longest.at(-1)?.call ?? null }];
 }
 
-/** The part of the story that shows a violation, one line for each act and look. */
+/** Formats the part of the history around a violation, with one line for each operation and observation. */
 export function formatExcerpt(
   { operations, observations }: LockHistory,
   { lock, at, description, guarantee }: LockViolation,
@@ -119,7 +119,7 @@ interface ExclusiveGrant {
   readonly respondedAt: number;
 }
 
-/** Grants that exclude everybody. */
+/** Returns the exclusive grants of an operation. */
 function exclusiveGrantsOf({ verb, locks, tokens, owner, requestedAt, respondedAt }: LockOperation): ExclusiveGrant[] {
   if (verb === 'release') return [];
   return locks.flatMap(([lock, mode], i) =>

@@ -1,33 +1,33 @@
-/** What two clients were told about numbered messages while everything went wrong, and whether that can be true of a queue. */
+/** Runs a producer and a consumer of numbered messages during faults, and checks their results against a FIFO queue. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, Queue } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { until } from '../integration/until.js';
 import type { MessageBodies } from './bodies.js';
 
-/** Longer than any fault lasts, ms. */
+/** The call timeout is longer than any fault. */
 const TIMEOUT_MS = 60_000;
 const CONCURRENT_ENQUEUES = 32;
 const CONCURRENT_DEQUEUES = 32;
-/** A client that has nothing to do looks again after this, ms. */
+/** The delay before an idle client polls again. */
 const POLL_INTERVAL_MS = 5;
-/** More of them tell nothing new. */
+/** Maximum number of violations to report. */
 const VIOLATIONS_MAX = 20;
 
-/** What became of a dequeue: a message, nothing in the queue, or nobody knows. */
+/** The outcome of a dequeue: a message, an empty queue, a definite error, an indefinite error, or still pending. */
 type DequeueOutcome = { readonly number: number; readonly id: number } | 'empty' | 'refused' | 'unknown' | 'open';
 
-/** Enqueues 1, 2, 3, ... from when it is made until `stop`, and dequeues what is too much. */
+/** Enqueues messages 1, 2, 3 and so on until `stop` is called, and dequeues those above the target queue length. */
 export class CheckedQueueLoad {
-  /** Messages that may be in the queue before one is dequeued. */
+  /** The number of messages that can be in the queue before the consumer dequeues one. */
   targetLength = 0;
-  /** Id of the message, by number. */
+  /** Maps the number of each acknowledged message to its ID. */
   readonly acknowledged = new Map<number, number>();
   readonly #bodies: MessageBodies;
   readonly #consumer: Queue;
-  /** By number. */
+  /** The errors of failed enqueues, by message number. */
   readonly #enqueueErrors = new Map<number, ConcordError>();
-  /** In the order in which they were asked for. */
+  /** The outcomes of all dequeues, in request order. */
   readonly #dequeueOutcomes: DequeueOutcome[] = [];
   readonly #bodyErrors: string[] = [];
   #lastNumber = 0;
@@ -44,44 +44,43 @@ export class CheckedQueueLoad {
     this.#finished = Promise.all([...enqueueLoops, ...dequeueLoops]);
   }
 
-  /** Messages that came out. */
   get dequeuedCount(): number {
     return this.#dequeuedCount;
   }
 
-  /** Commands of which nobody knows whether they were carried out. */
+  /** The number of commands that failed with an indefinite error. */
   get unknownOutcomes(): number {
     const unknownEnqueues = [...this.#enqueueErrors.values()].filter(({ definite }) => !definite).length;
     return unknownEnqueues + this.#dequeueOutcomes.filter((outcome) => outcome === 'unknown').length;
   }
 
-  /** Resolves when so many more were acknowledged: the cluster works. */
+  /** Waits until `count` more enqueues have been acknowledged, which shows that the cluster is available. */
   async awaitAcknowledgements(count: number): Promise<void> {
     const target = this.acknowledged.size + count;
     await until(`${count} more acknowledgements`, () => this.acknowledged.size >= target);
   }
 
-  /** Resolves when all that was asked has been answered, and no more is asked. */
+  /** Stops sending commands, and waits until all pending commands have completed. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#finished;
   }
 
-  /** Dequeues so many, or all that there are. After `stop`. */
+  /** Dequeues `count` messages, or all remaining messages. Call this after `stop`. */
   async drain(count = Number.POSITIVE_INFINITY): Promise<void> {
     let remaining = count;
     let isDone = false;
     const dequeueLoop = async () => {
       while (!isDone && remaining-- > 0) {
         const outcome = await this.#dequeueAndRecord();
-        // Empty; or the queue cannot be emptied, which shows in what is lost then.
+        // Stop if the queue is empty or a dequeue fails. After a failure, the remaining messages are reported as lost.
         if (typeof outcome === 'string') isDone = true;
       }
     };
     await Promise.all(Array.from({ length: CONCURRENT_DEQUEUES }, dequeueLoop));
   }
 
-  /** What cannot be, once the queue is empty. */
+  /** Returns the violations of FIFO queue semantics. Call this once the queue is empty. */
   violations(): string[] {
     const problems = [...this.#bodyErrors];
     const seen = new Set<number>();
@@ -101,7 +100,7 @@ export class CheckedQueueLoad {
       last = Math.max(last, number);
     }
     const missing = [...this.acknowledged.keys()].filter((number) => !seen.has(number));
-    // A dequeue whose end nobody knows may have taken one of them.
+    // Each dequeue with an unknown outcome may have removed one of the missing messages.
     const unknownDequeues = this.#dequeueOutcomes.filter((outcome) => outcome === 'unknown').length;
     const examples = missing.slice(0, VIOLATIONS_MAX).join(' ');
     if (missing.length > unknownDequeues)

@@ -1,4 +1,7 @@
-/** What one client of the soak does: it acquires, converts, gives up and releases at random, and writes down what it is told. */
+/**
+ * One client of the lock soak test. It randomly acquires, converts, cancels and releases locks, and journals each
+ * result.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireOptions, Cluster, Lock, LockContext, LockMode } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -6,28 +9,26 @@ import type { CounterReply, CounterRequest } from './cell.js';
 import type { SoakRandom } from './dice.js';
 import { type Journal, now, type RequestRecord } from './journal.js';
 
-/** A holder asks its handle whether it still holds the lock this often while it works, ms. */
+/** How often a working holder checks its handle to see whether it still holds the lock. */
 const HANDLE_CHECK_INTERVAL_MS = 15;
-/** A release that is refused is tried again so often, after this, ms. */
+/** The maximum number of attempts to release a lock, and the delay between them. */
 const RELEASE_ATTEMPTS_MAX = 50;
 const RELEASE_RETRY_DELAY_MS = 200;
-/** Time for a release, ms. */
 const RELEASE_TIMEOUT_MS = 5000;
 const MODES: readonly LockMode[] = ['x', 'x', 'u', 's', 's'];
 
-/** What a client needs. */
 export interface LockClientConfig {
   readonly cluster: Cluster;
   readonly locks: readonly string[];
   readonly random: SoakRandom;
   readonly journal: Journal;
-  /** Numbers of the operations in the journal. */
+  /** Returns the next operation number for the journal. */
   readonly nextOp: () => number;
-  /** Asks a resource outside. */
+  /** Sends a request to an external counter in the parent process. */
   readonly callCounter: (request: CounterRequest) => Promise<CounterReply>;
 }
 
-/** Who holds locks for a while, and what. */
+/** A short-lived lock owner and the locks that it holds. */
 interface SoakLockOwner {
   readonly id: string;
   readonly context: LockContext;
@@ -43,7 +44,10 @@ export class SoakLockClient {
     this.#config = config;
   }
 
-  /** Goes on until it is stopped. Resolves when nothing is held any more. @throws what is no ConcordError: a defect */
+  /**
+   * Runs until `stop` is called and all locks are released.
+   * @throws any error other than a `ConcordError`, which is a bug
+   */
   async run(): Promise<void> {
     const { cluster, random } = this.#config;
     while (!this.#isStopped) {
@@ -59,7 +63,7 @@ export class SoakLockClient {
     this.#isStopped = true;
   }
 
-  /** One lock, the same one twice, two at once, or one after the other as those do that end in a circle. */
+  /** Acquires one lock, one lock twice, two locks atomically, or two locks in sequence, which can deadlock. */
   async #acquireRandomLocks(owner: SoakLockOwner): Promise<boolean> {
     const { random, locks } = this.#config;
     const first = random.pick(locks);
@@ -112,8 +116,8 @@ export class SoakLockClient {
   }
 
   /**
-   * Reads two cells, thinks, and writes to both what it read and one. It does not ask whether it still holds the lock before it writes:
-   * whoever asks can be stopped behind the answer.
+   * Increments the fenced and unfenced counters with a read, a delay and a write. It does not check the lock before the
+   * write, because the process could be paused right after such a check anyway.
    */
   async #incrementCounters(owner: SoakLockOwner, { name, token }: Lock): Promise<void> {
     const { callCounter } = this.#config;
@@ -127,7 +131,7 @@ export class SoakLockClient {
     if (typeof unfencedValue === 'number') await callCounter({ cell: unfenced, token, value: unfencedValue + 1 });
   }
 
-  /** Time for a call besides what it waits for others, ms. */
+  /** Picks a call's timeout in ms, excluding the time that it waits for other holders. */
   #pickTimeout(): number {
     const { random } = this.#config;
     return random.percentChance(20) ? random.between(50, 500) : random.between(1000, 5000);
@@ -138,14 +142,14 @@ export class SoakLockClient {
     return random.percentChance(3) ? random.between(200, 2000) : random.below(40);
   }
 
-  /** Works for so long, or until something is lost; asks now and then. */
+  /** Simulates work for `ms`, checking the lock handles periodically. Stops early if a lock is lost. */
   async #simulateWork(owner: SoakLockOwner, ms: number): Promise<void> {
     const end = now() + ms;
     while (this.#observeLocks(owner) && now() < end)
       await sleep(Math.min(HANDLE_CHECK_INTERVAL_MS, Math.max(1, end - now())));
   }
 
-  /** Writes down what is held. True when nothing has been lost. */
+  /** Journals each lock that the owner still holds. Returns true if no lock has been lost. */
   #observeLocks({ id, held }: SoakLockOwner): boolean {
     for (const lock of held) {
       const at = now();
@@ -169,7 +173,7 @@ export class SoakLockClient {
     }
   }
 
-  /** Writes down what is asked and what comes of it. True when it was done. */
+  /** Runs an operation, and journals its request and outcome. Returns true if the operation succeeded. */
   async #runJournaled(
     { id }: SoakLockOwner,
     verb: RequestRecord['verb'],

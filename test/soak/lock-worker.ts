@@ -1,6 +1,7 @@
 /**
- * A process with some clients of the soak: `lock-worker <plan as JSON>`. It says "ready", works until it is told "stop", says "idle" when
- * nothing is held any more, keeps its sessions, and ends when it is told "end" or its parent is gone.
+ * A child process with several lock clients: `lock-worker <config as JSON>`. It sends "ready", runs until it receives
+ * "stop", and sends "idle" once it holds no locks. It keeps its sessions open, and exits when it receives "end" or its
+ * parent exits.
  */
 import { connect } from '../../protocol/client/index.js';
 import type { CounterReply, CounterRequest } from './cell.js';
@@ -8,26 +9,26 @@ import { SoakRandom } from './dice.js';
 import { Journal } from './journal.js';
 import { SoakLockClient } from './lock-client.js';
 
-/** Time for a first connection, ms: nodes may be down for a while. */
+/** The timeout for the first connection is long, because nodes may be down for a while. */
 const CONNECT_TIMEOUT_MS = 60_000;
 
-/** What a worker is started with. */
+/** The configuration of a worker process, passed as JSON on its command line. */
 export interface WorkerProcessConfig {
   readonly nodes: readonly string[];
   readonly ttl_ms: number;
   readonly clients: readonly string[];
   readonly locks: readonly string[];
   readonly seed: number;
-  /** The journal it writes. */
+  /** The path of the worker's journal file. */
   readonly journal: string;
 }
 
-/** What a worker tells its parent. */
+/** An IPC message from a worker process to its parent. */
 export type MessageFromWorker =
   | { readonly say: 'ready' | 'idle' }
   | { readonly say: 'cell'; readonly id: number; readonly request: CounterRequest };
 
-/** What it is told. */
+/** An IPC message from the parent to a worker process. */
 export type MessageToWorker =
   | { readonly say: 'stop' | 'end' }
   | { readonly say: 'cell'; readonly id: number; readonly reply: CounterReply };

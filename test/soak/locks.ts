@@ -1,4 +1,7 @@
-/** `locks`: clients in processes of their own on a real cluster, everything that can go wrong, and the judgement of what they saw. */
+/**
+ * Soak test `locks`: client processes use locks on a real cluster during all kinds of faults, and their history is
+ * checked.
+ */
 import { writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,38 +14,37 @@ import { type FaultCounts, SoakFaultInjector } from './nemesis.js';
 import { type LockHistory, mergeJournals } from './story.js';
 import { WorkerProcesses } from './workers.js';
 
-/** Sessions of the clients, ms. */
+/** The TTL of the clients' sessions. */
 export const TTL_MS = 2000;
 const LOCK_NAMES = ['alpha', 'beta', 'gamma', 'delta'];
 const PROCESS_COUNT = 4;
 const CLIENTS_PER_PROCESS = 2;
-/** Besides the TTL, until nothing is held by anybody, ms. */
+/** The time, in addition to the session TTL, after which a lock that is still held counts as leaked. */
 const LEAK_GRACE_MS = 2000;
-/** Longer than any call may take, ms. */
+/** Maximum wait for the clients to finish. It is longer than any call can take. */
 const STOP_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 50;
 const LIST_MAX = 100;
 
-/** What a run came to. */
 export interface LockSoakResult {
   readonly operationCount: number;
-  /** Acquires, by how they ended: the code, '' for granted. */
+  /** The number of acquires by error code. The empty string counts the granted ones. */
   readonly acquires: ReadonlyMap<string, number>;
   readonly faultCounts: FaultCounts;
-  /** Longest time between two grants, ms. */
+  /** The longest interval between two grants. */
   readonly gap_ms: number;
-  /** Updates of the resource that looks at tokens, and what it refused. */
+  /** The writes, rejections and lost updates of the counters that check fencing tokens. */
   readonly fenced: { readonly writes: number; readonly rejections: number; readonly lostUpdates: number };
-  /** The same updates of the one that does not, and those that were lost there. */
+  /** The writes and lost updates of the counters that ignore fencing tokens. */
   readonly unfenced: { readonly writes: number; readonly lostUpdates: number };
-  /** Until no lock was held after all were released, ms. */
+  /** The time from the clients' last release until the cluster listed no locks. */
   readonly allFree_ms: number;
   readonly violations: readonly LockViolation[];
-  /** The file with the part of the history that shows the violations; '' when there are none. */
+  /** The path of a file with the history around each violation. Empty if there are no violations. */
   readonly evidencePath: string;
 }
 
-/** Lets clients work while `rage` does its mischief; resolves with what came of it. */
+/** Runs the lock clients until `injectFaults` resolves, then checks their history and returns the result. */
 export async function runLockSoak(
   seed: number,
   injectFaults: (nemesis: SoakFaultInjector, cluster: TestCluster) => Promise<void>,
@@ -81,7 +83,7 @@ export async function runLockSoak(
   };
 }
 
-/** Resolves when nobody holds or waits for any lock, with how long that took. */
+/** Waits until no lock is held or requested, and returns the elapsed time in ms. Records a leak on timeout. */
 async function waitUntilAllFree(control: Cluster, violations: LockViolation[]): Promise<number> {
   const startedAt = now();
   for (;;) {
@@ -131,7 +133,7 @@ function summarizeHistory({ operations }: LockHistory): Pick<LockSoakResult, 'op
   return { operationCount: operations.length, acquires, gap_ms };
 }
 
-/** Writes down what shows the violations. Returns the file. */
+/** Writes the history around each violation to a file, and returns its path. */
 function saveEvidence(
   seed: number,
   history: LockHistory,

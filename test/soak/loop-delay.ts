@@ -1,4 +1,4 @@
-/** How late the event loop of a node was while it wrote checkpoints, and while it wrote none. */
+/** Compares a node's event loop delay during checkpoints with its delay at other times. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
@@ -9,13 +9,13 @@ import { type DelaySamples, SAMPLE_INTERVAL_MS } from './loop-probe.js';
 const PROBE_URL = new URL('./loop-probe.js', import.meta.url);
 const METRICS_POLL_INTERVAL_MS = 50;
 
-/** Unix time, ms. */
+/** An interval in Unix time, in ms. */
 interface TimeSpan {
   readonly from: number;
   readonly to: number;
 }
 
-/** Lateness, ms. */
+/** Percentiles of the event loop delay, in ms. */
 export interface DelayPercentiles {
   readonly count: number;
   readonly p99: number;
@@ -23,12 +23,12 @@ export interface DelayPercentiles {
   readonly max: number;
 }
 
-/** The flags of Node with which a node writes its looks to `path`. */
+/** Returns the Node.js flags that make a node write its event loop delays to `path`. */
 export function loopProbeFlags(path: string): string[] {
   return ['--import', `${PROBE_URL.href}?to=${encodeURIComponent(path)}`];
 }
 
-/** Finds out when a node wrote checkpoints, as well as its metrics tell: a little too long for each. */
+/** Infers from a node's metrics when it wrote checkpoints. Polling makes each interval slightly too long. */
 export class CheckpointTracker {
   readonly spans: TimeSpan[] = [];
   readonly #client: Cluster;
@@ -43,13 +43,13 @@ export class CheckpointTracker {
     this.#finished = this.#run();
   }
 
-  /** Resolves when it asks no more. */
+  /** Stops polling, and waits for the last poll to finish. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#finished;
   }
 
-  /** What was asked about: up to the end of the last checkpoint, for nobody knows whether another one has begun. */
+  /** The observed period. It ends with the last completed checkpoint, because another one may have started since. */
   get observedSpan(): TimeSpan {
     return { from: this.#startedAt, to: this.spans.at(-1)?.to ?? this.#startedAt };
   }
@@ -74,7 +74,7 @@ export class CheckpointTracker {
   }
 }
 
-/** What the node has written to `path`: during these times, and in the rest of the whole. */
+/** Reads the delays from `path`. Returns their percentiles during checkpoints, and during the rest of the period. */
 export function readLoopDelays(
   path: string,
   { spans, observedSpan }: Pick<CheckpointTracker, 'spans' | 'observedSpan'>,
@@ -82,7 +82,7 @@ export function readLoopDelays(
   const inside: number[] = [];
   const outside: number[] = [];
   for (const line of readFileSync(path, 'utf8').split('\n')) {
-    // The last one may have been cut short.
+    // The last line may be incomplete.
     if (!line.endsWith('}')) continue;
     const { from, late } = JSON.parse(line) as DelaySamples;
     late.forEach((ms, i) => {

@@ -1,18 +1,17 @@
 /**
- * Loaded into a node before its program (`--import .../loop-probe.js?to=<file>`): writes down how late its event loop is. There is a moment
- * to be met every two milliseconds; a stall makes all those late that fall into it, as it would everybody who came meanwhile.
+ * Preloaded into a node (`--import .../loop-probe.js?to=<file>`) to record its event loop delay. A sample is due every
+ * 2 ms. A stall delays every sample that falls into it, just as it would delay every request that arrived during it.
  */
 import { createWriteStream } from 'node:fs';
 
-/** From one moment to the next, ms. */
 export const SAMPLE_INTERVAL_MS = 2;
 const FLUSH_INTERVAL_MS = 500;
 
-/** A line of the file. */
+/** One line of the probe's output file. */
 export interface DelaySamples {
-  /** The first of the moments, Unix time, ms. */
+  /** When the first sample was due, as Unix time in ms. */
   readonly from: number;
-  /** How late each of them was met, ms. */
+  /** The delay of each sample, in ms. */
   readonly late: readonly number[];
 }
 

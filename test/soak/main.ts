@@ -1,4 +1,7 @@
-/** `npm run soak:locks -- locks`, `stuck` or `scale`: locks on real processes, for minutes. Exit 1 when a promise was broken. */
+/**
+ * `npm run soak:locks -- locks`, `stuck` or `scale`: tests locks on real processes for minutes. Exits with 1 on a
+ * violation.
+ */
 import { Command } from 'commander';
 import { parseDurationOption, parsePositiveInteger } from './arguments.js';
 import { formatLockSoakResult } from './describe.js';
@@ -43,7 +46,7 @@ program
   .option('--waiters <n>', 'number of waiters on one lock', parsePositiveInteger, 10_000)
   .action(({ locks, waiters }: { locks: number; waiters: number }) => runLockScale(locks, waiters, console.log));
 
-// By `exit`, so that what was started or stopped ends too.
+// Call `process.exit`, so that the exit handlers kill the child processes, including paused ones.
 process.once('SIGINT', () => process.exit(130));
 process.once('SIGTERM', () => process.exit(143));
 await program.parseAsync();

@@ -1,4 +1,7 @@
-/** `members`: two nodes join a cluster of three and two others leave it, the leader of `c` among them, while clients go on at their pace. */
+/**
+ * Soak test `members`: under steady load, two nodes join a cluster of three and two others leave, including the leader
+ * of the coordination group.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -12,31 +15,30 @@ import { SteadyLoad } from './steady.js';
 import { MessageStream } from './stream.js';
 
 export interface MembershipSoakConfig {
-  /** Of all queues together. */
+  /** The total rate over all queues. */
   readonly commands_per_s: number;
   readonly queues: number;
-  /** Between two steps, s. */
+  /** The delay between two membership changes. */
   readonly seconds: number;
 }
 
-/** A step, and how long it took until every shard was where it was wanted, ms. */
+/** A membership change, and the time until every shard had reached its planned placement. */
 interface MembershipStep {
   readonly label: string;
   readonly ms: number;
 }
 
-/** What a run came to. */
 export interface MembershipSoakResult {
   readonly steps: readonly MembershipStep[];
   readonly commands: number;
-  /** The first command that failed, or what was lost or doubled; '' when nothing was. */
+  /** The first failed command, or the first lost or duplicated message. Empty if there was none. */
   readonly failure: string;
-  /** Of a shard's replicas and leaderships on the nodes at the end: the greatest share, and the mean. */
+  /** The maximum and mean number of shard replicas per node at the end. */
   readonly replicas: { readonly max: number; readonly mean: number };
 }
 
 const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
-/** Until a step is done, ms. */
+/** Maximum wait for the shards to settle after a membership change. */
 const SETTLE_TIMEOUT_MS = 300_000;
 const POLL_INTERVAL_MS = 50;
 
@@ -48,7 +50,7 @@ type ShardMapRow = readonly [
   settled: boolean,
 ];
 
-/** Goes through it and tells of each step. */
+/** Runs the soak test and reports each membership change. */
 export async function runMembershipSoak(
   config: MembershipSoakConfig,
   report: (line: string) => void,
@@ -113,7 +115,7 @@ export async function runMembershipSoak(
   };
 }
 
-/** The rows for a table. */
+/** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluateMembershipSoak({
   steps,
   commands,
@@ -137,7 +139,7 @@ export function evaluateMembershipSoak({
   ];
 }
 
-/** These are the members, each has its share, and every shard is where it is wanted. */
+/** True if the cluster has exactly these members, each has replicas, and every shard has its planned placement. */
 async function isSettled(control: Cluster, members: readonly string[]): Promise<boolean> {
   await sleep(POLL_INTERVAL_MS);
   const { value } = await control.read('member.list', []);
@@ -152,5 +154,5 @@ async function readShardMap(control: Cluster): Promise<readonly ShardMapRow[]> {
   return (await control.read('shard.map', [])).value as readonly ShardMapRow[];
 }
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const MEMBERSHIP_SOAK_DEFAULTS: MembershipSoakConfig = { commands_per_s: 2000, queues: 4, seconds: 5 };

@@ -1,4 +1,4 @@
-/** How much memory of their own nodes take at most, and how much disk. */
+/** Tracks the peak memory use and disk use of each node. */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readRssAnon } from '../../tui/bench/proc.js';
@@ -7,10 +7,10 @@ import { formatMib } from './figures.js';
 
 const MEMORY_SAMPLE_INTERVAL_MS = 25;
 const DISK_SAMPLE_INTERVAL_MS = 500;
-/** What the file system counts in, whatever its blocks are. */
+/** The unit of `stat.blocks`, regardless of the file system's block size. */
 const BLOCK_BYTES = 512;
 
-/** The greatest value for each node since it was last cleared. */
+/** Samples a value periodically, and keeps each node's maximum since the last `clear`. */
 export class PeakUsage implements Disposable {
   readonly #peaks = new Map<string, number>();
   readonly #timer: NodeJS.Timeout;
@@ -19,14 +19,14 @@ export class PeakUsage implements Disposable {
     this.#timer = setInterval(() => sample(this.#peaks), interval_ms);
   }
 
-  /** RssAnon: what a process allocated, without files that are mapped. */
+  /** Tracks RssAnon: the resident memory that a process has allocated, excluding mapped files. */
   static ofMemory({ nodes }: TestCluster): PeakUsage {
     return new PeakUsage((peaks) => {
       for (const { id, pid } of nodes.values()) recordPeak(peaks, id, pid === 0 ? 0 : (readRssAnon(pid) ?? 0));
     }, MEMORY_SAMPLE_INTERVAL_MS);
   }
 
-  /** Everything in the folder of a node, as the file system counts it. */
+  /** Tracks the disk space that is allocated to each node's data directory. */
   static ofDisk({ nodes }: TestCluster): PeakUsage {
     return new PeakUsage((peaks) => {
       for (const { id, plan } of nodes.values()) recordPeak(peaks, id, diskUsageOf(plan.data));
@@ -54,19 +54,19 @@ export class PeakUsage implements Disposable {
   }
 }
 
-/** Bytes on disk of all files in a folder and below. */
+/** Returns the disk space used by all files in a directory tree, in bytes. */
 export function diskUsageOf(directory: string): number {
   let bytes = 0;
   try {
     for (const entry of readdirSync(directory, { withFileTypes: true })) {
       const path = join(directory, entry.name);
-      // What goes meanwhile counts nothing.
+      // A file that is deleted during the scan counts as zero.
       bytes += entry.isDirectory()
         ? diskUsageOf(path)
         : (statSync(path, { throwIfNoEntry: false })?.blocks ?? 0) * BLOCK_BYTES;
     }
   } catch {
-    // So does a folder that is not there yet.
+    // A directory that does not exist yet counts as zero.
   }
   return bytes;
 }

@@ -1,4 +1,7 @@
-/** `million`: a queue that holds very many messages beside one that holds none: memory, a restart, rates, and stalls of the event loop. */
+/**
+ * Soak test `million`: measures memory, restart time, throughput and event loop stalls with a very long queue, compared
+ * with an empty queue.
+ */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
@@ -19,34 +22,36 @@ import { MessageStream } from './stream.js';
 
 export interface LargeQueueConfig {
   readonly messages: number;
-  /** Of a message. */
+  /** The size of one message. */
   readonly bytes: number;
   readonly memory_budget: number;
-  /** Commands by which a rate is measured, and how often. */
+  /** The number of commands per throughput measurement, and the number of measurements. */
   readonly commands: number;
   readonly rounds: number;
-  /** How long the event loop is looked at, s, and under which load. */
+  /** How long the event loop delay is measured, and the command rate during that time. */
   readonly seconds: number;
   readonly commands_per_s: number;
 }
 
 const IN_FLIGHT = 512;
-/** What a run has to keep to: memory beside the budget, bytes; a start, ms; rates beside those of an empty queue; stalls, ms. */
+/**
+ * Pass criteria: memory above the budget, restart time, throughput relative to an empty queue, and event loop delay.
+ */
 const MEMORY_OVERHEAD_BYTES = 150e6;
 const RESTART_MS_MAX = 5000;
 const RATE_RATIO_MIN = 0.7;
 const DELAY_MS_MAX = 50;
 const DELAY_FACTOR_MAX = 2;
-/** Moments without which nothing can be told. Of fewer than a thousand the greatest delay counts as the one in a thousand. */
+/** The minimum number of delay samples for a valid result. With fewer than 1,000 samples, p99.9 is the maximum. */
 const DELAY_SAMPLES_MIN = 100;
 
-/** Commands a second, of each round. */
+/** Commands per second in each round. */
 interface Rates {
   readonly produce: number[];
   readonly dequeue: number[];
 }
 
-/** Goes through it and tells how it goes on. */
+/** Runs the soak test and reports its progress. */
 export async function runLargeQueueSoak(
   config: LargeQueueConfig,
   report: (line: string) => void,
@@ -75,7 +80,7 @@ export async function runLargeQueueSoak(
   const produce = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
   const dequeue = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
   const rate = (ms: number) => (config.commands / ms) * 1000;
-  // One more, that does not count: code gets compiled. The full queue has room for what was taken from it only.
+  // Round 0 warms up the JIT compiler and is not counted. The full queue is at its limit, so dequeue from it first.
   for (let round = 0; round <= config.rounds; round++) {
     const isCounted = round > 0;
     const measurements = [
@@ -92,7 +97,7 @@ export async function runLargeQueueSoak(
 
   const leader = await full.leader('s0');
   const checkpointTracker = new CheckpointTracker(await full.client({ clientId: 'onlooker' }), leader);
-  // The queue needs room for what is under way.
+  // Make space in the full queue for the enqueues that will be in flight.
   await stream.takeMany(PAIRS_IN_FLIGHT_MAX, IN_FLIGHT);
   const load = new SteadyLoad(stream, config.commands_per_s);
   const latencies = load.startPhase();
@@ -136,7 +141,7 @@ export async function runLargeQueueSoak(
   ];
 }
 
-/** A client that nobody has told anything yet. */
+/** Connects a new client, which has no cached knowledge of the cluster. */
 function connectNewClient(cluster: TestCluster): Promise<Cluster> {
   return connect({ nodes: cluster.addresses, timeout_ms: 30_000, clientId: 'again' });
 }
@@ -149,7 +154,7 @@ function formatRates(label: keyof Rates, { bare, full }: Record<'bare' | 'full',
   return `${label} ${formatCount(full.at(-1) ?? 0)}/s (empty ${formatCount(bare.at(-1) ?? 0)}/s)`;
 }
 
-/** `restarted`: after a restart. */
+/** Checks peak memory against the budget. `peakAfterRestart` is 0 if there was no restart. */
 export function evaluateMemory(
   label: string,
   peak: number,
@@ -198,7 +203,7 @@ function evaluateLoopDelay(
   ];
 }
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const LARGE_QUEUE_DEFAULTS: LargeQueueConfig = {
   messages: 1_000_000,
   bytes: 256,

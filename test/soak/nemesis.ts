@@ -1,4 +1,7 @@
-/** What befalls nodes and clients of a soak: killed, stopped, cut off, slowed down, one after the other, and always undone. */
+/**
+ * Injects faults into the nodes and clients of a soak test: kills, pauses, partitions, delays and loss. Every fault is
+ * undone.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { TestCluster } from '../integration/cluster.js';
@@ -6,11 +9,11 @@ import type { SoakRandom } from './dice.js';
 import { now } from './journal.js';
 import type { WorkerProcesses } from './workers.js';
 
-/** An order to break something is repeated until it is taken, ms. */
+/** The retry delay and the timeout of the admin requests that inject and remove faults. */
 const ADMIN_RETRY_DELAY_MS = 200;
 const ADMIN_TIMEOUT_MS = 1000;
 
-/** Something that befalls a node or a process of clients, until it is undone. */
+/** A fault that affects nodes or a client process until it is undone. */
 export type SoakFault =
   | { readonly kind: 'kill'; readonly nodes: readonly string[] }
   | { readonly kind: 'pause'; readonly nodes: readonly string[] }
@@ -18,7 +21,7 @@ export type SoakFault =
       readonly kind: 'cut';
       readonly nodes: readonly string[];
       readonly way: 'both' | 'in' | 'out';
-      /** From these only. */
+      /** If set, the nodes are partitioned only from these peers. */
       readonly peers?: readonly string[];
     }
   | { readonly kind: 'slow'; readonly nodes: readonly string[]; readonly ms: number }
@@ -26,30 +29,30 @@ export type SoakFault =
   | { readonly kind: 'pause clients'; readonly place: number }
   | { readonly kind: 'kill clients'; readonly place: number };
 
-/** How often what happened. */
+/** The number of injected faults of each kind. */
 export interface FaultCounts {
   kills: number;
   pauses: number;
   networkFaults: number;
 }
 
-/** Does mischief, and remembers it. */
+/** Injects faults, and keeps a log of them. */
 export class SoakFaultInjector {
   readonly faultCounts: FaultCounts = { kills: 0, pauses: 0, networkFaults: 0 };
-  /** One line for each thing that was done, with its time. */
+  /** One timestamped line for each injected or removed fault. */
   readonly faultLog: string[] = [];
   readonly #cluster: TestCluster;
   readonly #control: Cluster;
   readonly #workers: WorkerProcesses;
 
-  /** `control` gives the orders. */
+  /** `control` is the client that sends the admin requests. */
   constructor(cluster: TestCluster, control: Cluster, workers: WorkerProcesses) {
     this.#cluster = cluster;
     this.#control = control;
     this.#workers = workers;
   }
 
-  /** Until `signal` is aborted: nodes and clients each have their own bad luck. Resolves when all is undone. */
+  /** Injects random node faults and client faults independently until `signal` is aborted, then undoes them. */
   async injectRandomFaults(random: SoakRandom, ttl_ms: number, signal: AbortSignal): Promise<void> {
     const loop = async (pickDelay: () => number, pickFault: () => SoakFault, pickDuration: () => number) => {
       while (await sleepUnlessAborted(pickDelay(), signal)) await this.inject(pickFault(), pickDuration(), signal);
@@ -68,7 +71,7 @@ export class SoakFaultInjector {
     ]);
   }
 
-  /** Does it, and undoes it after `ms`, or earlier when `signal` is aborted. */
+  /** Injects a fault, and undoes it after `ms` or as soon as `signal` is aborted. */
   async inject(fault: SoakFault, ms: number, signal?: AbortSignal): Promise<void> {
     this.#record(`${JSON.stringify(fault)} for ${ms} ms`);
     const undo = await this.#apply(fault);
@@ -95,7 +98,7 @@ export class SoakFaultInjector {
     return { kind: random.percentChance(20) ? 'kill clients' : 'pause clients', place: workerIndex };
   }
 
-  /** Returns how to undo it. */
+  /** Applies a fault, and returns a function that undoes it. */
   async #apply(fault: SoakFault): Promise<() => Promise<void>> {
     const cluster = this.#cluster;
     const { kind } = fault;
@@ -152,7 +155,7 @@ export class SoakFaultInjector {
   }
 }
 
-/** True after so many ms; false when `signal` was aborted before. */
+/** Returns true after `ms`, or false as soon as `signal` is aborted. */
 async function sleepUnlessAborted(ms: number, signal: AbortSignal | undefined): Promise<boolean> {
   await sleep(ms, undefined, signal === undefined ? {} : { signal }).catch(() => {});
   return signal?.aborted !== true;

@@ -1,7 +1,9 @@
 /**
- * `power`: the power of one node, two or all goes again and again, while clients enqueue and dequeue and every node is busy writing
- * checkpoints, giving log back and sending snapshots. Nodes hold every write to their own files back until its sync, so that kill -9 loses
- * what a power cut would. What LMDB writes to the state store is not held back: of that a cut loses only what the process had not written yet.
+ * Soak test `power`: repeatedly cuts the power of one, two or all nodes while clients enqueue and dequeue, and while
+ * the nodes write checkpoints, compact their logs and send snapshots.
+ *
+ * Nodes buffer every write to their own files until its sync, so SIGKILL loses the same data as a power failure. LMDB's
+ * writes to the state store are not buffered, so a kill loses only what LMDB had not written yet.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
@@ -17,27 +19,32 @@ import { CheckedQueueLoad } from './ledger.js';
 export interface PowerFailureConfig {
   readonly cuts: number;
   readonly seed: number;
-  /** Between two cuts, at most, ms. */
+  /** The maximum interval between two power failures. */
   readonly pause_ms: number;
-  /** Without power, at most, ms. */
+  /** The maximum duration of a power failure. */
   readonly down_ms: number;
 }
 
-/** What a run came to. */
 export interface PowerFailureResult {
   readonly cuts: number;
   readonly acknowledged: number;
   readonly dequeued: number;
-  /** Commands of which nobody was told whether they were carried out. */
+  /** The number of commands that failed with an indefinite error. */
   readonly unknownOutcomes: number;
   readonly snapshots: number;
-  /** Of the shard, on the node that has fewest: index of the newest checkpoint, and the first entry that the log still has. */
+  /**
+   * The index of the shard's newest checkpoint, and of its first retained log entry. Each is the minimum over all
+   * nodes.
+   */
   readonly checkpoint: number;
   readonly firstLogIndex: number;
   readonly violations: readonly string[];
 }
 
-/** The smallest that a node takes: a checkpoint for every 128 KiB of log, and no more than half a MiB for those who were away. */
+/**
+ * The smallest budgets that a node accepts: one checkpoint per 128 KiB of log, and at most 512 KiB retained for lagging
+ * nodes.
+ */
 const NODE_FLAGS = [
   '--faults-hold-writes',
   ...['--memory-budget', `${MIB}`],
@@ -46,14 +53,14 @@ const NODE_FLAGS = [
 ];
 const MESSAGE_BYTES_MIN = 64;
 const MESSAGE_BYTES_MAX = 2048;
-/** Messages that stay in the queue, at most. */
+/** The maximum number of messages that stay in the queue. */
 const QUEUE_LENGTH_MAX = 3000;
-/** Acknowledgements that have to come after most of the cuts: a run with less traffic says nothing. */
+/** Acknowledgements to wait for after most power failures, because a run with less traffic would be inconclusive. */
 const ACKS_BETWEEN_FAILURES = 100;
-/** Sessions outlive every outage, ms. */
+/** The session TTL is long enough for sessions to survive every outage. */
 const TTL_MS = 120_000;
 
-/** Goes through it and tells of each cut. */
+/** Runs the soak test and reports each power failure. */
 export async function runPowerFailures(
   { cuts, seed, pause_ms, down_ms }: PowerFailureConfig,
   report: (line: string) => void,
@@ -112,7 +119,7 @@ export async function runPowerFailures(
   };
 }
 
-/** The rows for a table. */
+/** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluatePowerFailures(run: PowerFailureResult): CriterionResult[] {
   const { cuts, acknowledged, dequeued, unknownOutcomes, snapshots, checkpoint, firstLogIndex, violations } = run;
   return [
@@ -140,7 +147,10 @@ function pickVictims(random: SoakRandom, all: readonly string[], leader: string)
   return roll < 50 ? [first, random.pick(others)] : [first];
 }
 
-/** Cuts the power, and once more while the nodes start, now and then: how often that was. @throws Error when one does not start */
+/**
+ * Cuts the power and restarts the nodes. Returns 1 if it cut the power again during startup, else 0.
+ * @throws Error if a node does not start
+ */
 async function cutPower(
   cluster: TestCluster,
   victims: readonly string[],
@@ -148,7 +158,7 @@ async function cutPower(
   down_ms: number,
 ): Promise<number> {
   await cluster.kill(...victims);
-  // Only while the others go on does a node that is away get so far behind that it needs a snapshot.
+  // Keep a single node down for longer, because it lags enough to need a snapshot only while the others keep running.
   await sleep(random.below(victims.length === 1 ? down_ms : down_ms / 6));
   const shouldCutAgain = random.percentChance(25);
   if (shouldCutAgain) {
@@ -161,14 +171,15 @@ async function cutPower(
   return Number(shouldCutAgain);
 }
 
-/** Takes out what is left, a third under the lead of each node: each has to have it. */
+/** Drains the queue, with each node leading for a third of the messages, to show that every replica has them. */
 async function drainUnderEachLeader(cluster: TestCluster, control: Cluster, load: CheckedQueueLoad): Promise<void> {
   load.targetLength = QUEUE_LENGTH_MAX;
   await load.awaitAcknowledgements(ACKS_BETWEEN_FAILURES);
   await load.stop();
   const remaining = load.acknowledged.size - load.dequeuedCount;
   for (const id of cluster.nodes.keys()) {
-    // A transfer is refused while its target is behind, or while another one is under way. Any other failure counts.
+    // Retry a transfer that is rejected because its target lags or another transfer is in progress. Rethrow other
+    // errors.
     await until(`${id} leads s0`, async () => {
       const leader = await cluster.leader('s0');
       try {
@@ -185,5 +196,5 @@ async function drainUnderEachLeader(cluster: TestCluster, control: Cluster, load
   await load.drain();
 }
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const POWER_FAILURE_DEFAULTS: PowerFailureConfig = { cuts: 50, seed: 1, pause_ms: 1500, down_ms: 3000 };

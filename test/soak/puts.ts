@@ -1,6 +1,6 @@
 /**
- * `files`: a node is killed while a file is put by way of it, each time somewhat later on its way: from before its first byte until after its
- * name is there. Every node has to have the old version or the new one, all of them the same.
+ * Soak test `files`: kills a node while a file is uploaded through it, slightly later each time, from before the first
+ * byte until after the commit. All nodes must then have the same version, either the old or the new one.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,29 +12,28 @@ import { MIB } from './figures.js';
 import type { CriterionResult } from './finding.js';
 
 export interface InterruptedPutsConfig {
-  /** Kills, spread over the time that a put takes, and a fifth more. */
+  /** The number of kills. They are spread evenly over 1.2 times the duration of a put. */
   readonly kills: number;
   readonly bytes: number;
 }
 
 export const INTERRUPTED_PUTS_DEFAULTS: InterruptedPutsConfig = { kills: 40, bytes: 4 * MIB };
 
-/** What a run came to. */
 export interface InterruptedPutsResult {
   readonly kills: number;
-  /** Puts that were told as done, and those of the others whose file was there all the same. */
+  /** The number of acknowledged puts, and the number of failed puts that took effect anyway. */
   readonly acknowledged: number;
   readonly failedButApplied: number;
   readonly violations: readonly string[];
 }
 
 const PATH = 'x';
-/** Puts by which it is measured how long one takes. */
+/** The number of initial puts that measure how long a put takes. */
 const CALIBRATION_PUTS = 5;
 const KILL_WINDOW_FACTOR = 1.2;
 const CALL_TIMEOUT_MS = 20_000;
 
-/** Goes through it and tells of each kill. */
+/** Runs the soak test and reports each kill. */
 export async function runInterruptedPuts(
   { kills, bytes }: InterruptedPutsConfig,
   report: (line: string) => void,
@@ -83,7 +82,7 @@ export async function runInterruptedPuts(
   return { kills, acknowledged, failedButApplied, violations };
 }
 
-/** The rows for a table. */
+/** Evaluates a run against the pass criteria. */
 export function evaluateInterruptedPuts({
   kills,
   acknowledged,
@@ -102,7 +101,7 @@ export function evaluateInterruptedPuts({
   ];
 }
 
-/** The SHA-256 of a file as this node gives it. */
+/** Reads a file through the given node, and returns its SHA-256. */
 export async function readFileHash(client: Cluster, path: string, node: string): Promise<string> {
   const hash = createHash('sha256');
   for await (const piece of client.files.get(path, { node, timeout_ms: CALL_TIMEOUT_MS })) hash.update(piece);

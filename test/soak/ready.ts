@@ -1,7 +1,9 @@
-/** Whether a node that was started works again. */
+/** Checks whether a restarted node has caught up. */
 import type { Cluster, NodeState } from '../../protocol/client/index.js';
 
-/** Every replica of the node has what was committed when it was asked, and is in touch with its leader. */
+/**
+ * True if each replica on the node knows its leader and has applied all entries that another node reports as committed.
+ */
 export async function hasNodeCaughtUp(client: Cluster, id: string): Promise<boolean> {
   const readGroups = async (node: string) => ((await client.admin('status', {}, { node })).value as NodeState).groups;
   try {

@@ -1,4 +1,4 @@
-/** `restarts`: the nodes of a cluster that holds much are stopped and started one after the other, while programs do everything with it. */
+/** Soak test `restarts`: a rolling restart of a large cluster while clients use queues, locks, keys and files. */
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NodeState } from '../../protocol/client/index.js';
@@ -13,13 +13,13 @@ import { hasNodeCaughtUp } from './ready.js';
 export interface RollingRestartConfig {
   readonly files: number;
   readonly keys: number;
-  /** Bytes of log on each node when it begins. */
+  /** The size of each node's log at the start of the run, in bytes. */
   readonly log: number;
-  /** How often each node is restarted. */
+  /** The number of times that each node is restarted. */
   readonly rounds: number;
 }
 
-/** A whole run. */
+/** The default settings, for a full-size run. */
 export const ROLLING_RESTART_DEFAULTS: RollingRestartConfig = {
   files: 10_000,
   keys: 300_000,
@@ -29,15 +29,15 @@ export const ROLLING_RESTART_DEFAULTS: RollingRestartConfig = {
 
 const IN_FLIGHT = 64;
 const BATCH_SIZE = 500;
-/** No call may take longer, ms. */
+/** Pass criterion: no call may take longer than this. */
 const LATENCY_MS_MAX = 1000;
-/** Between two calls of one kind, and how many of a kind are under way at once, at most. */
+/** The delay between two calls of one loop, and the number of concurrent loops for each kind of call. */
 const CALL_INTERVAL_MS = 20;
 const CONCURRENCY = 4;
-/** Between two restarts, ms: whoever restarts a cluster looks whether a node works before the next one. */
+/** The delay between two restarts, in which an operator would check that the restarted node works. */
 const RESTART_INTERVAL_MS = 3000;
 
-/** What programs do with the cluster, each time with another number. */
+/** The calls that make up the load. `n` is different for each call. */
 const CALLS: Readonly<Record<string, (client: Cluster, n: number) => Promise<unknown>>> = {
   enqueue: (client, n) => client.queue().enqueue(n),
   dequeue: (client) => client.queue().dequeue(),
@@ -110,7 +110,7 @@ async function readLogSize(client: Cluster): Promise<number> {
   return (value as NodeState).bytes.log;
 }
 
-/** Calls one thing again and again. */
+/** Repeats one kind of call until it is stopped, and records latencies and failures. */
 class RepeatedCall {
   readonly name: string;
   readonly latencies = new LatencyHistogram();

@@ -1,25 +1,28 @@
-/** `scale`: very many locks held and very many waiters on one of them; what that takes, and what it does to everybody else. */
+/**
+ * Soak test `scale`: measures the cost of many held locks and many waiters on one lock, and the effect on other
+ * clients.
+ */
 import type { Cluster, Lock } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { formatSeconds, MIB, percentile, runConcurrently } from './figures.js';
 import { now } from './journal.js';
 
-/** Locks held by one session, and waiters of one: a session has at most 1,024 commands under way. */
+/** Held locks and waiters per session. A session can have at most 1,024 commands in flight. */
 const LOCKS_PER_SESSION = 25_000;
 const WAITERS_PER_SESSION = 800;
-/** Commands of one session under way at once while locks are acquired and released. */
+/** Commands in flight per session while the locks are acquired and released. */
 const IN_FLIGHT = 128;
-/** Cycles that are measured for a latency. */
+/** The number of acquire-release cycles in one latency measurement. */
 const LATENCY_CYCLES = 500;
 const WAIT_MS = 600_000;
 const TIMEOUT_MS = 60_000;
 const TTL_MS = 30_000;
 const CONTENDED_LOCK = 'crowd';
 
-/** Goes through it and tells what it sees, line by line. */
+/** Runs the soak test and reports each measurement. */
 export async function runLockScale(locks: number, waiters: number, report: (line: string) => void): Promise<void> {
-  // Segments as a node has them when it is told nothing.
+  // Use the production default for the segment size.
   const flags = ['--segment-bytes', `${16 * MIB}`];
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', flags });
   await cluster.start();
@@ -113,7 +116,7 @@ export async function runLockScale(locks: number, waiters: number, report: (line
   report(`${remaining.length} locks left; ${formatMemory()}; acquire + release: ${await measureLatency(probeClient)}`);
 }
 
-/** When the waiters had their turns. */
+/** Records when each waiter was granted the lock, and whether the fencing tokens increased. */
 class GrantRecorder {
   isInTokenOrder = true;
   readonly #expectedCount: number;
@@ -140,7 +143,9 @@ class GrantRecorder {
   }
 }
 
-/** Does something `count` times, each noted; tells how long each quarter took. */
+/**
+ * Times `run`, which must call `onDone` once for each of `count` items. Returns the duration of each quarter as text.
+ */
 async function timeByQuarters(count: number, run: (onDone: () => void) => Promise<void>): Promise<string> {
   const times: number[] = [];
   const startedAt = now();
@@ -156,7 +161,7 @@ function formatQuarters(startedAt: number, times: readonly number[], count: numb
   return `${formatSeconds((boundaries.at(-1) ?? startedAt) - startedAt)} (by quarter: ${parts.join(', ')})`;
 }
 
-/** Of acquire and release of a lock that nobody else wants, one after the other. */
+/** Measures the latency of sequential acquire-release cycles on an uncontended lock. */
 async function measureLatency(client: Cluster): Promise<string> {
   const times: number[] = [];
   for (let i = 0; i < LATENCY_CYCLES; i++) {

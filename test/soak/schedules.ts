@@ -1,4 +1,7 @@
-/** `schedules`: many cron schedules on an otherwise idle cluster whose leader is killed. Each due job is produced once. */
+/**
+ * Soak test `schedules`: runs many cron schedules on an otherwise idle cluster and kills the leader. Each due job must
+ * be produced exactly once.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Queue } from '../../protocol/client/types.js';
 import { TestCluster } from '../integration/cluster.js';
@@ -14,14 +17,14 @@ export interface ScheduleSoakConfig {
 export const SCHEDULE_SOAK_DEFAULTS: ScheduleSoakConfig = { schedules: 2000, seconds: 300, period: 10 };
 
 const LATE_MS_MAX = 1000;
-/** Runs that are due this soon after the kill can be late by the election, ms. */
+/** Runs that are due within this time after the kill can be delayed by the election. */
 const FAILOVER_MS = 5000;
-/** The leader is killed this long before a run, so that the run is due while the shard has no leader, ms. */
+/** The leader is killed this long before a run, so that the run is due while the shard has no leader. */
 const KILL_BEFORE_MS = 50;
 const POLL_INTERVAL_MS = 25;
 const CONCURRENCY = 500;
 
-/** The size of the queue at a moment, ms since 1970. */
+/** The size of the queue at a time, which is in ms since 1970. */
 type QueueSizeSample = readonly [at: number, size: number];
 
 export async function runScheduleSoak(
@@ -42,7 +45,7 @@ export async function runScheduleSoak(
   await forEachSchedule((i) => jobs.schedule(`s${i}`, i, { cron }));
   report(`${config.schedules} schedules \`${cron}\` are set`);
 
-  // All schedules are due together, so the jobs between two quiet moments belong to known runs.
+  // All schedules are due together, so the jobs produced between two idle moments belong to known runs.
   const firstRunAt = Math.ceil(Date.now() / period_ms + 2) * period_ms;
   const runs = Math.max(2, Math.floor(config.seconds / config.period));
   const idleTimeAfter = (run: number) => firstRunAt + run * period_ms + period_ms - Math.min(period_ms / 10, 500);
@@ -55,7 +58,7 @@ export async function runScheduleSoak(
     await cluster.kill(victim);
     report(`killed ${victim}`);
   });
-  // Only reads: a write would log an entry, and hide a shard that stops while it is idle.
+  // Poll only with reads, because a write would append a log entry and hide a shard that stalls while idle.
   const samples: QueueSizeSample[] = [];
   while (Date.now() < idleTimeAfter(runs - 1)) {
     const size = await jobs.size();
@@ -92,7 +95,7 @@ export async function runScheduleSoak(
   ];
 }
 
-/** Takes all jobs in the order in which they were produced. */
+/** Consumes all jobs, and yields their bodies in the order in which they were produced. */
 async function* consumeBodies(jobs: Queue<number>): AsyncGenerator<number> {
   for (;;) {
     const messages = await jobs.consume({ n: 1000 });
@@ -102,7 +105,7 @@ async function* consumeBodies(jobs: Queue<number>): AsyncGenerator<number> {
   }
 }
 
-/** The lateness includes the time until a read saw the job. */
+/** Checks how late the jobs were. The measured lateness includes the time until a read saw the job. */
 function evaluateLateness(label: string, late_ms: number[], max: number): CriterionResult {
   late_ms.sort((a, b) => a - b);
   const [earliest = 0, p50, p99, latest = 0] = [0, 0.5, 0.99, 1].map(

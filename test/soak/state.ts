@@ -1,6 +1,7 @@
 /**
- * `npm run soak:state -- away`, `million` and others: state that outgrows memory, or moves, on real processes, for minutes. What was asked and found
- * is told as a table at the end. Exit 1 when a promise was broken.
+ * `npm run soak:state -- away`, `million` and others: runs real processes for minutes with state that exceeds memory or
+ * moves between nodes. Prints a table of pass criteria and results at the end, and exits with 1 if a criterion is not
+ * met.
  */
 import { Command, Option } from 'commander';
 import { parseMebibytes, parsePositiveInteger } from './arguments.js';
@@ -290,7 +291,7 @@ program
       }),
   );
 
-// By `exit`, so that what was started ends too.
+// Call `process.exit`, so that the exit handlers kill the child processes.
 process.once('SIGINT', () => process.exit(130));
 process.once('SIGTERM', () => process.exit(143));
 await program.parseAsync();

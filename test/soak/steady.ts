@@ -1,16 +1,16 @@
-/** A steady load: so many commands a second, sent when their time has come, whether the ones before are answered or not. */
+/** An open-loop load: sends commands at a fixed rate, regardless of whether earlier commands have completed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LatencyHistogram } from '../../tui/bench/histogram.js';
 import type { MessageStream } from './stream.js';
 
-/** Pairs of commands under way above which none is sent: the window of a session has room for them. */
+/** The maximum number of enqueue-dequeue pairs in flight, chosen to fit in a session's command window. */
 export const PAIRS_IN_FLIGHT_MAX = 900;
 const TICK_INTERVAL_MS = 2;
 
-/** What was answered in some time. */
+/** The latencies of the commands sent during one phase of a run. */
 export class PhaseLatencies {
   readonly histogram = new LatencyHistogram();
-  /** That were not sent when their time had come, for too many were under way. */
+  /** The number of commands that were not sent when due, because too many were in flight. */
   skipped = 0;
 
   toString(): string {
@@ -21,7 +21,7 @@ export class PhaseLatencies {
   }
 }
 
-/** Puts something in and takes it out, in turn. The first failure is told by `stop`. */
+/** Sends pairs of a `put` and a `take` at a fixed rate. `stop` throws the first failure. */
 export class SteadyLoad {
   readonly #stream: Pick<MessageStream, 'put' | 'take'>;
   readonly #commands_per_ms: number;
@@ -37,13 +37,13 @@ export class SteadyLoad {
     this.#finished = this.#run();
   }
 
-  /** What is sent from now on counts here. */
+  /** Starts a new phase, and returns the object that collects the latencies of commands sent from now on. */
   startPhase(): PhaseLatencies {
     this.#phase = new PhaseLatencies();
     return this.#phase;
   }
 
-  /** Sends no more; resolves when all is answered. @throws the first failure */
+  /** Stops sending, and waits for all pending commands. @throws the first failure */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#finished;
@@ -55,7 +55,7 @@ export class SteadyLoad {
     let scheduledPairs = 0;
     while (!this.#isStopped && this.#failure === null) {
       await sleep(TICK_INTERVAL_MS);
-      // Two commands a pair.
+      // Each pair is two commands.
       const duePairs = ((performance.now() - startedAt) * this.#commands_per_ms) / 2;
       for (; scheduledPairs < duePairs; scheduledPairs++)
         if (this.#inFlight < PAIRS_IN_FLIGHT_MAX) void this.#runPair();

@@ -1,10 +1,13 @@
-/** What the journals of all clients come to: acts with their ends, looks, and the history that the models of locks have to explain. */
+/**
+ * Merges the clients' journals into one history of lock operations and observations, and converts that history for the
+ * linearizability checker.
+ */
 import { groupByKey } from '../simulation/history/history.js';
 import type { HoldInput, HoldMode, HoldOperation } from '../simulation/history/holds.js';
 import { type HoldObservation, reliableUntil } from './beliefs.js';
 import type { JournalRecord, RequestRecord, ResponseRecord } from './journal.js';
 
-/** Something that a client asked for. Times in ms. */
+/** A lock request and its outcome. Times are in ms. */
 export interface LockOperation {
   readonly client: string;
   readonly owner: string;
@@ -12,26 +15,28 @@ export interface LockOperation {
   readonly locks: RequestRecord['locks'];
   readonly hold_ms: number;
   readonly requestedAt: number;
-  /** Infinity when it was never told anything. */
+  /** When the response arrived, or Infinity if there was none. */
   readonly respondedAt: number;
-  /** '' when it was done; 'none' when it was never told. */
+  /** The error code. It is an empty string on success, and 'none' if there was no response. */
   readonly code: string;
   readonly ending: 'ok' | 'refused' | 'unknown';
   readonly tokens: readonly number[];
 }
 
-/** All that happened in a run. */
+/** All lock operations and observations of a run. */
 export interface LockHistory {
-  /** In order of their beginnings. */
+  /** The operations, sorted by request time. */
   readonly operations: readonly LockOperation[];
-  /** In order of time. */
+  /** The observations of lock handles, sorted by time. */
   readonly observations: readonly HoldObservation[];
 }
 
-/** Definite for whoever asked, and yet it may have been granted for a while: the library has given it back. */
+/**
+ * Errors that are definite for the caller, although the lock may have been granted and then released by the library.
+ */
 const POSSIBLY_GRANTED_CODES: ReadonlySet<string> = new Set(['LOCK_LOST', 'CANCELLED']);
 
-/** The story that some journals tell, each of one process. */
+/** Merges the journals of several processes into one history. */
 export function mergeJournals(journals: readonly (readonly JournalRecord[])[]): LockHistory {
   const operations: LockOperation[] = [];
   const observations: HoldObservation[] = [];
@@ -49,7 +54,7 @@ export function mergeJournals(journals: readonly (readonly JournalRecord[])[]): 
   };
 }
 
-/** What an owner did with a lock, and when it looked at it. */
+/** The operations and observations of one owner on one lock. */
 export interface OwnerLockHistory {
   readonly owner: string;
   readonly lock: string;
@@ -57,7 +62,7 @@ export interface OwnerLockHistory {
   readonly observations: readonly HoldObservation[];
 }
 
-/** The story by owner and lock. */
+/** Splits the history by owner and lock. */
 export function splitByOwnerAndLock({ operations, observations }: LockHistory): OwnerLockHistory[] {
   const lockOperations = operations.flatMap((operation) => operation.locks.map(([lock]) => ({ lock, operation })));
   const operationsByKey = groupByKey(lockOperations, ({ lock, operation }) => `${operation.owner} ${lock}`);
@@ -73,7 +78,9 @@ export function splitByOwnerAndLock({ operations, observations }: LockHistory): 
   });
 }
 
-/** The operations on all locks, with those of which nobody was told. Their places in the order are their times. */
+/**
+ * Returns the operations for the linearizability checker, including those with unknown outcomes, ordered by timestamps.
+ */
 export function toHoldOperations(parts: readonly OwnerLockHistory[]): HoldOperation[] {
   return parts.flatMap((part) => [
     ...part.operations.flatMap((operation) => convertOperation(part, operation)),
@@ -112,7 +119,9 @@ function convertOperation(part: OwnerLockHistory, operation: LockOperation): Hol
   return [{ ...base, ending, output: verb === 'release' ? true : (operation.tokens[index] ?? 0) }];
 }
 
-/** Nobody knows what became of it: if anything, the library gave it back, or the session ended. */
+/**
+ * Models an unknown outcome: the operation may have taken effect, and been undone by the library or the session's end.
+ */
 function convertUnknownOutcome(part: OwnerLockHistory, operation: LockOperation, input: HoldInput): HoldOperation[] {
   const { owner, verb, requestedAt } = operation;
   const inputs: HoldInput[] = [input, { op: 'end', owner }];
@@ -126,7 +135,7 @@ function lastObservedModes({ observations }: OwnerLockHistory, { requestedAt }: 
   return last === undefined ? [] : [last.mode];
 }
 
-/** What was acquired and not released has ended at some time after it was sure to be held last. */
+/** Models holds that were never released: each ended at some time after it was last known to be held. */
 function impliedReleases(part: OwnerLockHistory): HoldOperation[] {
   const { owner, operations, observations } = part;
   const countSucceeded = (verb: RequestRecord['verb']) =>

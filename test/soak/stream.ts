@@ -1,37 +1,37 @@
-/** One client's messages, in at one end of the queue and out at the other: what comes out has to be what went in, in its order. */
+/** Enqueues and dequeues numbered messages with one client, and checks that they arrive intact and in order. */
 import type { Cluster, Queue } from '../../protocol/client/index.js';
 import type { MessageBodies } from './bodies.js';
 import { runConcurrently } from './figures.js';
 
-/** Longer than anything keeps a command waiting, ms. */
+/** The call timeout is longer than any delay that a soak test causes. */
 const TIMEOUT_MS = 120_000;
 const PROGRESS_INTERVAL_MS = 5000;
 
-/** Hears how many are done. */
+/** Receives the number of operations completed so far. */
 export type ProgressCallback = (done: number) => void;
 
-/** For a queue that nobody else uses, with faults that leave no command's fate open. */
+/** Requires that no other client uses the queue, and that no fault leaves a command's outcome unknown. */
 export class MessageStream {
-  /** Numbers given to messages, and messages asked for: 1, 2, 3, ... */
+  /** The number of enqueues and the number of dequeues started so far. Messages are numbered from 1. */
   enqueueCount = 0;
   dequeueCount = 0;
   readonly #bodies: MessageBodies;
   readonly #name: string | undefined;
   #queue: Queue;
 
-  /** `name`: of the queue, if it is another than the default one. */
+  /** `name` is the name of the queue. If it is omitted, the default queue is used. */
   constructor(client: Cluster, bodies: MessageBodies, name?: string) {
     this.#name = name;
     this.#queue = client.queue(name);
     this.#bodies = bodies;
   }
 
-  /** From now on this client. Only while no command is under way. */
+  /** Switches to another client. No command may be in flight. */
   setClient(client: Cluster): void {
     this.#queue = client.queue(this.#name);
   }
 
-  /** Messages in the queue, when nothing is under way. */
+  /** The number of messages in the queue. It is exact only while no command is in flight. */
   get length(): number {
     return this.enqueueCount - this.dequeueCount;
   }
@@ -41,7 +41,7 @@ export class MessageStream {
     await this.#queue.enqueue(this.#bodies.generate(++this.enqueueCount), { timeout_ms: TIMEOUT_MS });
   }
 
-  /** Dequeues the first one; there has to be one. @throws Error when it is not the one that was to come */
+  /** Dequeues the next message. @throws Error if the queue is empty or the message is not the expected one */
   async take(): Promise<void> {
     const expected = ++this.dequeueCount;
     const message = await this.#queue.dequeue({ timeout_ms: TIMEOUT_MS });
@@ -55,7 +55,7 @@ export class MessageStream {
     await this.take();
   }
 
-  /** Enqueues `count`, `depth` at a time; tells now and then how many it was. Returns ms. */
+  /** Enqueues `count` messages, `concurrency` at a time, and reports progress. Returns the elapsed time in ms. */
   putMany(count: number, concurrency: number, onProgress: ProgressCallback = () => {}): Promise<number> {
     return runTimed(count, concurrency, () => this.put(), onProgress);
   }

@@ -1,38 +1,38 @@
-/** `stuck`: holders that never release, each for a bounded time; others wait for their locks, and get them in time. */
+/** Soak test `stuck`: holders never release their time-limited locks, and waiters must get those locks on time. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, LockNews } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
 import { formatPercentiles } from './figures.js';
 import { now } from './journal.js';
 
-/** Sessions of the holders, and of those who wait. One is told of 500 losses at a time. */
+/** The number of holder sessions, and of waiter sessions. A session is notified of at most 500 lost locks at a time. */
 const SESSION_COUNT = 4;
-/** Waiters for each lock. */
 const WAITERS_PER_LOCK = 2;
 const WAIT_MS = 60_000;
-/** Later than the end of a hold by at most this, ms. */
+/** Pass criterion: the maximum delay from the end of a hold to the next grant. */
 export const GRANT_DELAY_MS_MAX = 1000;
-/** Until the holders have been told, it is looked this often, ms. */
+/** How often to check whether all holders have been notified. */
 const POLL_INTERVAL_MS = 10;
-/** Others that acquire and release locks of their own meanwhile, as fast as it goes. */
+/** The number of background loops that acquire and release their own locks as fast as possible. */
 const BACKGROUND_LOOPS = 16;
 
-/** What it came to. Times in ms. */
 export interface StuckHoldersResult {
   readonly holders: number;
   readonly hold_ms: number;
-  /** For each lock: from when its holder heard of the grant to when the next one did, less the time for which it was to be held. */
+  /** For each lock, the time from the holder's grant to the next grant, minus `hold_ms`. A lower bound on the delay. */
   readonly late_ms: readonly number[];
-  /** The same from when the holder asked for it: what is true lies between both. */
+  /**
+   * For each lock, the time from the holder's request to the next grant, minus `hold_ms`. An upper bound on the delay.
+   */
   readonly lateSinceRequest_ms: readonly number[];
-  /** Holders that were told of their loss, by their signal and by news. */
+  /** The number of holders that were notified of their loss by the abort signal, and by a lock event. */
   readonly aborted: number;
   readonly lossEvents: number;
-  /** Cycles of the load. */
+  /** The number of acquire-release cycles that the background load completed. */
   readonly cycles: number;
 }
 
-/** Holds `holders` locks for `hold_ms` each, and waits until others have had them. */
+/** Acquires `holders` locks for `hold_ms` each, and waits until all their waiters have been granted them. */
 export async function runStuckHolders(holders: number, hold_ms: number): Promise<StuckHoldersResult> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   await cluster.start();
@@ -65,7 +65,7 @@ export async function runStuckHolders(holders: number, hold_ms: number): Promise
   return { holders, hold_ms, late_ms, lateSinceRequest_ms, aborted, lossEvents: lossEvents.length, cycles };
 }
 
-/** Waits for the lock and releases it. Resolves with the time of the grant. */
+/** Waits for the lock and then releases it. Resolves with the time of the grant. */
 async function awaitGrant(client: Cluster, name: string): Promise<number> {
   const lock = await client.lock(name).acquire({ wait_ms: WAIT_MS });
   const grantedAt = now();
@@ -73,7 +73,7 @@ async function awaitGrant(client: Cluster, name: string): Promise<number> {
   return grantedAt;
 }
 
-/** Acquires and releases locks that nobody else wants. */
+/** Acquires and releases uncontended locks until it is stopped. */
 class BackgroundLockLoad {
   #cycles = 0;
   #isStopped = false;
@@ -107,7 +107,7 @@ function clientAt(clients: readonly Cluster[], i: number): Cluster {
   return client;
 }
 
-/** What it came to, in some lines. */
+/** Formats the result as a few lines of text. */
 export function formatStuckHoldersResult({
   holders,
   hold_ms,

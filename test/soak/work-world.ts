@@ -1,4 +1,4 @@
-/** Where clients work on a real cluster: the time of the machine, and calls that end as they end. */
+/** The environment for the simulator's job clients on a real cluster: real time, and no injected client faults. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Dice } from '../simulation/swarm.js';
@@ -6,7 +6,6 @@ import type { JobClientEnvironment } from '../simulation/work-client.js';
 import type { JobJournalLine } from '../simulation/work-record.js';
 import { now } from './journal.js';
 
-/** Bytes of a body at most. */
 const BODY_BYTES_MAX = 300;
 
 export function createJobEnvironment(random: Dice, write: (line: JobJournalLine) => void): JobClientEnvironment {

@@ -1,31 +1,31 @@
-/** The client processes of a soak, as their parent sees them, and the cells outside of the cluster that they change. */
+/** Manages the client processes of a soak test, and hosts the external counters that they update. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type CounterRequest, ExternalCounter } from './cell.js';
 import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';
 
-/** Processes that run: they must not outlive this one, stopped least of all. */
+/** The running child processes. They are killed on exit, because a paused child would never notice its parent exit. */
 const runningChildren = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of runningChildren) child.kill('SIGKILL');
 });
 
-/** A process with clients. */
+/** A child process that runs several clients. */
 interface WorkerProcess {
   readonly child: ChildProcess;
   readonly ready: Promise<void>;
   readonly idle: Promise<void>;
   readonly exited: Promise<void>;
   isPaused: boolean;
-  /** Its end was wanted. */
+  /** True if the process was stopped on purpose, so its exit is not a failure. */
   isExitExpected: boolean;
 }
 
-/** Client processes: one for each place, replaced when it is killed. */
+/** A fixed number of client processes. A killed process is replaced by a new one. */
 export class WorkerProcesses implements AsyncDisposable {
   readonly journals: string[] = [];
-  /** By name: two for each lock. */
+  /** The external counters by name: one fenced and one unfenced for each lock. */
   readonly counters = new Map<string, ExternalCounter>();
   readonly #config: Omit<WorkerProcessConfig, 'clients' | 'journal'>;
   readonly #directory: string;
@@ -35,7 +35,9 @@ export class WorkerProcesses implements AsyncDisposable {
   readonly #workers: WorkerProcess[] = [];
   #clientCount = 0;
 
-  /** `each`: clients of one process. `failed` hears of processes that end by themselves. `script`: what they run, beside this file. */
+  /**
+   * `onFailure` is called if a process exits unexpectedly. `script` is the processes' entry point in this directory.
+   */
   constructor(
     config: Omit<WorkerProcessConfig, 'clients' | 'journal'>,
     directory: string,
@@ -54,7 +56,7 @@ export class WorkerProcesses implements AsyncDisposable {
     }
   }
 
-  /** Resolves when all clients of all of them are connected. */
+  /** Starts the processes, and waits until all their clients are connected. */
   async start(processes: number): Promise<void> {
     for (let i = 0; i < processes; i++) this.#workers.push(this.#fork());
     await Promise.all(this.#workers.map(({ ready }) => ready));
@@ -72,7 +74,7 @@ export class WorkerProcesses implements AsyncDisposable {
     this.#sendSignal(index, 'SIGCONT');
   }
 
-  /** kill -9; another one takes its place. */
+  /** Kills a process with SIGKILL and starts a replacement. */
   replace(index: number): void {
     const worker = this.#workers[index];
     if (worker === undefined) return;
@@ -81,14 +83,14 @@ export class WorkerProcesses implements AsyncDisposable {
     this.#workers[index] = this.#fork();
   }
 
-  /** Ends the work. Resolves when no client holds anything by its own account. */
+  /** Stops the clients' work, and waits until each process reports that it holds nothing. */
   async stop(): Promise<void> {
     await Promise.all(this.#workers.map(({ ready }) => ready));
     for (const worker of this.#workers) sendToChild(worker.child, { say: 'stop' });
     await Promise.all(this.#workers.map(({ idle, exited }) => Promise.race([idle, exited])));
   }
 
-  /** Closes the clients, and ends what does not end by itself. */
+  /** Closes the clients, and kills any process that has not exited after 5 s. */
   async [Symbol.asyncDispose](): Promise<void> {
     for (const worker of this.#workers) {
       worker.isExitExpected = true;
@@ -153,7 +155,7 @@ export class WorkerProcesses implements AsyncDisposable {
   }
 }
 
-/** A process that is gone hears nothing. */
+/** Sends an IPC message to a child process, unless the child has disconnected. */
 function sendToChild(child: ChildProcess, message: MessageToWorker): void {
   if (child.connected) child.send(message, () => {});
 }

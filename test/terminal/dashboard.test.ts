@@ -1,4 +1,7 @@
-/** The dashboard in a pseudo-terminal: readable on every ground and at every size, and gone without a trace. */
+/**
+ * Tests the dashboard in a pseudo-terminal: it is readable on any background and at any size, and restores the
+ * terminal.
+ */
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { PseudoTerminal, type PseudoTerminalOptions } from './pseudo-terminal.js';

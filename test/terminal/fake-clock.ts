@@ -1,8 +1,8 @@
-/** A clock that moves only when it is told to. */
+/** A clock that advances only when a test calls `advance`. */
 import type { Timer } from '../../protocol/env.js';
 import type { ScreenClock } from '../../tui/session/store.js';
 
-/** Noon of a winter day, local time: prints the same in every time zone. */
+/** The initial wall-clock time. It is built from local time, so that it prints identically in every time zone. */
 const START_WALL_MS = new Date(2026, 0, 15, 12, 4, 31).getTime();
 
 export class FakeClock implements ScreenClock {
@@ -27,7 +27,7 @@ export class FakeClock implements ScreenClock {
     };
   }
 
-  /** Lets time pass; what is due in it runs at its moment. */
+  /** Advances the time, running each timer at the time when it is due. */
   advance(ms: number): void {
     const end = this.#time + ms;
     for (;;) {
@@ -40,7 +40,7 @@ export class FakeClock implements ScreenClock {
     this.#time = end;
   }
 
-  /** Timers that wait. */
+  /** The number of pending timers. */
   get pendingTimers(): number {
     return this.#tasks.length;
   }

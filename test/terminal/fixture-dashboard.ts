@@ -1,4 +1,4 @@
-/** The dashboard with one picture that never changes, until `q`. */
+/** Fixture process that shows the dashboard with fixed data until `q` is pressed. */
 import { DashboardCanvas } from '../../tui/dashboard/picture.js';
 
 const seconds = Array.from({ length: 60 }, (_, second) => second % 10);

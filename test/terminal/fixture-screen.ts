@@ -1,6 +1,7 @@
 /**
- * The real screen on a make-believe cluster, for tests in a pseudo-terminal and for looking at it by eye:
- * `node dist/test/terminal/fixture-screen.js`. FIXTURE_BUSY=1 lets commits run, FIXTURE_LEFT names a file for what was done.
+ * Fixture process that runs the real TUI on a fake cluster, for pseudo-terminal tests and manual inspection: `node
+ * dist/test/terminal/fixture-screen.js`. `FIXTURE_BUSY=1` simulates commits, and `FIXTURE_LEFT` names a file that logs
+ * the actions.
  */
 import '../../tui/env.js';
 import { appendFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** Two terminals and a lock: one holds it, the other sees that and takes it away, and the first is told. */
+/** Tests a lock between two terminals: one holds it, the other lists and revokes it, and the holder is notified. */
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -40,7 +40,7 @@ describe('a lock shared between the TUI and a line-mode terminal', function () {
     const addresses = [...new Set([...first.text().matchAll(/127\.0\.0\.1:\d+/g)].map(([address]) => address))];
     expect(addresses).to.have.length(3);
 
-    // Where no cursor can be moved there are lines.
+    // A dumb terminal makes the CLI use line mode.
     const second = openTerminal(['--connect', addresses.join(',')], { TERM: 'dumb' });
     await second.waitForText('concord>');
     second.sendKeys('locks\r');
@@ -64,7 +64,7 @@ describe('a lock shared between the TUI and a line-mode terminal', function () {
     second.sendKeys('exit\r');
     expect(await second.exited).to.equal(2);
     expect(second.raw).not.to.contain('\u001b');
-    // While another program is connected, leaving asks first.
+    // Quitting asks for confirmation while another client is connected, so wait until the second one is gone.
     await first.until('no other connected client', (screen) => screen.text().includes('1 client'));
     first.sendKeys(CONTROL_D);
     expect(await first.exited).to.equal(0);

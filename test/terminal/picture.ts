@@ -1,4 +1,4 @@
-/** Pictures of the screen without a terminal: the real components, the frames that Ink hands over, compared with golden files. */
+/** Renders the real TUI components without a terminal, captures Ink's frames, and compares them with golden files. */
 import { EventEmitter } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -21,7 +21,7 @@ import { mountScreen } from '../../tui/view/mount.js';
 import { FakeClock } from './fake-clock.js';
 import { fakeGrammar } from './screen-world.js';
 
-/** What Ink is given for a stdout: it keeps the last frame. */
+/** A fake stdout for Ink that keeps the last frame. */
 class FrameCapture extends EventEmitter implements FrameSink {
   frame = '';
   frames = 0;
@@ -46,7 +46,7 @@ class FrameCapture extends EventEmitter implements FrameSink {
   }
 }
 
-/** The size of a screen and how it looks. */
+/** The size and display options of a rendered screen. */
 export interface RenderedScreenOptions {
   readonly columns: number;
   readonly rows: number;
@@ -56,7 +56,7 @@ export interface RenderedScreenOptions {
   readonly title?: string;
 }
 
-/** A screen of one size that is told things and looked at. Take it down with `close`. */
+/** A TUI of fixed size that tests feed with events and then inspect. Call `close` to unmount it. */
 export class RenderedScreen {
   readonly clock = new FakeClock();
   readonly recording = new Recording();
@@ -98,7 +98,7 @@ export class RenderedScreen {
     return this;
   }
 
-  /** A line and what it came to; without a reply it still runs. */
+  /** Shows a command line and its reply. Without a reply, the command is shown as still running. */
   addCommand(line: string, reply?: Reply): this {
     const id = this.store.get().nextId;
     this.output({ do: 'queued', id, line }).output({ do: 'started', id });
@@ -115,7 +115,7 @@ export class RenderedScreen {
     return this;
   }
 
-  /** Lets time pass, a tick each second. */
+  /** Advances the clock, with one tick per second. */
   advance(ms: number): this {
     for (let remaining_ms = ms; remaining_ms > 0; remaining_ms -= 1000) {
       this.clock.advance(Math.min(1000, remaining_ms));
@@ -124,7 +124,7 @@ export class RenderedScreen {
     return this;
   }
 
-  /** The picture as it is now, with its codes. Checks what holds for every picture. */
+  /** Returns the current frame with its colour codes, after checking its size and that it has no control characters. */
   async colouredFrame(): Promise<string> {
     await new Promise(setImmediate);
     if (this.#renderError) throw this.#renderError;
@@ -139,12 +139,11 @@ export class RenderedScreen {
     return this.#capture.frame;
   }
 
-  /** The picture as it is now, without its codes. */
+  /** Returns the current frame without colour codes. */
   async text(): Promise<string> {
     return stripColours(await this.colouredFrame());
   }
 
-  /** Where the cursor stands. */
   get cursor(): CursorPosition | null {
     return this.#capture.cursor;
   }
@@ -158,12 +157,11 @@ export class RenderedScreen {
 const ESC = '\u001b';
 const COLOUR_CODE = new RegExp(`${ESC}\\[[\\d;]*m`, 'g');
 
-/** A text without the codes of colours. */
 function stripColours(text: string): string {
   return text.replaceAll(COLOUR_CODE, '');
 }
 
-/** Compares with test/golden/`name`.txt; with UPDATE=1 in the environment it writes that file. */
+/** Compares a frame with `test/golden/<name>.txt`. If the environment has `UPDATE=1`, writes that file instead. */
 export function expectGolden(name: string, frame: string): void {
   const file = join(process.cwd(), 'test', 'golden', `${name}.txt`);
   const text = `${frame}\n`;

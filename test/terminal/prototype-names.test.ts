@@ -1,4 +1,6 @@
-/** Names such as `constructor` and `__proto__` work like any other, from a node's status to the screen and recordings. */
+/**
+ * Tests that names such as `constructor` and `__proto__` work like any other in node status, the TUI and recordings.
+ */
 import { expect } from 'chai';
 import { getReplyField } from '../../tui/batch/fields.js';
 import { buildFrame } from '../../tui/dashboard/dashboard.js';
@@ -19,7 +21,7 @@ const NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueO
 const NODES = ['constructor', 'toString', 'valueOf'];
 const THEME = createTheme({ ascii: false, colour: false });
 
-/** Records a cluster with a client, a queue and a lock of each name, in which one node fails and returns. */
+/** Records a cluster with a client, a queue and a lock of each name, in which one node fails and restarts. */
 async function recordCluster(): Promise<Recording> {
   const cluster = new SimulatedCluster(1, { ids: NODES });
   const recorder = new TuiRecorder(cluster);

@@ -1,4 +1,4 @@
-/** The screen in a real (pseudo) terminal, on a make-believe cluster: nothing typed is lost, and the terminal always comes back. */
+/** Tests the TUI in a pseudo-terminal on a fake cluster: no input is lost, and the terminal is always restored. */
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
@@ -27,7 +27,7 @@ describe('the TUI in a pseudo-terminal', () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  /** The fixture, ready for keys. */
+  /** Starts the fixture and waits until it accepts input. */
   async function startFixture(options: PseudoTerminalOptions = {}): Promise<PseudoTerminal> {
     const env = { FIXTURE_LEFT: join(directory, 'left'), ...options.env };
     const terminal = new PseudoTerminal(FIXTURE, [], { ...options, env });
@@ -39,7 +39,7 @@ describe('the TUI in a pseudo-terminal', () => {
     return terminal;
   }
 
-  /** What the fixture was made to do, in order. */
+  /** Returns the actions that the fixture has logged, in order. */
   function loggedActions(): string[] {
     const file = join(directory, 'left');
     return existsSync(file) ? readFileSync(file, 'utf8').trimEnd().split('\n') : [];
@@ -263,7 +263,7 @@ describe('the TUI in a pseudo-terminal', () => {
   });
 });
 
-/** The last setting of each mode that the screen touches. */
+/** Returns the final setting of each terminal mode that the TUI changes. */
 function finalModes(raw: string): Record<string, string> {
   const last: Record<string, string> = {};
   for (const [, mode = '', set = ''] of raw.matchAll(new RegExp(`${ESC}\\[\\?(1049|7|2004|25)([hl])`, 'g')))

@@ -1,31 +1,30 @@
-/** A program in a pseudo-terminal: keys in, screen out, as a person has it before them. */
+/** Runs a program in a pseudo-terminal, sends it keys, and reads the screen as a user would see it. */
 import { readFileSync } from 'node:fs';
 import pty from '@lydell/node-pty';
 import xterm from '@xterm/headless';
 
-/** How to start it. */
 export interface PseudoTerminalOptions {
   readonly columns?: number;
   readonly rows?: number;
   readonly env?: Readonly<Record<string, string | undefined>>;
-  /** Folder that it is started in. Default: the present one. */
+  /** The working directory. Default: the current one. */
   readonly cwd?: string;
-  /** What runs it. Default: Node. */
+  /** The executable to run. Default: Node.js. */
   readonly program?: string;
 }
 
-/** Longest wait for anything on the screen, ms. */
+/** Timeout for a condition on the screen, in ms. */
 const WAIT_MS_MAX = 15_000;
 
-/** One run of a program. */
+/** A process in a pseudo-terminal, with a terminal emulator that interprets its output. */
 export class PseudoTerminal {
-  /** All that it wrote, codes included. */
+  /** Everything that the process has written, including escape sequences. */
   raw = '';
   readonly exited: Promise<number>;
   readonly #process: pty.IPty;
   readonly #terminal: xterm.Terminal;
 
-  /** Starts `node file ...args`, or another program with these words. */
+  /** Starts `node file ...args`, or `options.program` with the same arguments. */
   constructor(file: string, args: readonly string[], options: PseudoTerminalOptions = {}) {
     const { columns = 100, rows = 30, env = {}, cwd = process.cwd(), program = process.execPath } = options;
     this.#terminal = new xterm.Terminal({ cols: columns, rows, scrollback: 1000, allowProposedApi: true });
@@ -47,7 +46,7 @@ export class PseudoTerminal {
     return this.#process.pid;
   }
 
-  /** Types, all of it in one piece. */
+  /** Sends text as keyboard input, in a single write. */
   sendKeys(text: string): void {
     this.#process.write(text);
   }
@@ -61,17 +60,17 @@ export class PseudoTerminal {
     this.#terminal.resize(columns, rows);
   }
 
-  /** True between the marks of synchronised output: a terminal goes on showing what was there before. */
+  /** True during a synchronized update, while a real terminal would still show the previous frame. */
   get isPainting(): boolean {
     return this.raw.lastIndexOf('\u001b[?2026h') > this.raw.lastIndexOf('\u001b[?2026l');
   }
 
-  /** Frames that were painted so far. */
+  /** The number of frames painted so far. */
   get frameCount(): number {
     return this.raw.split('\u001b[?2026h').length - 1;
   }
 
-  /** The rows of the screen, blanks at their ends left out. */
+  /** Returns the visible rows without trailing spaces. */
   rows(): string[] {
     const { active } = this.#terminal.buffer;
     const rows = Array.from({ length: this.#terminal.rows }, (_, row) => active.getLine(active.viewportY + row));
@@ -82,7 +81,7 @@ export class PseudoTerminal {
     return this.rows().join('\n');
   }
 
-  /** Colours of the letters on the terminal's own ground, by their numbers in the palette; null for its own. */
+  /** The palette numbers of all text colours used on the default background. Null is the default foreground colour. */
   get foregroundColours(): ReadonlySet<number | null> {
     const { active } = this.#terminal.buffer;
     const cells = this.rows().flatMap((text, row) =>
@@ -97,13 +96,16 @@ export class PseudoTerminal {
     return this.#terminal.buffer.active.type === 'alternate';
   }
 
-  /** Where the cursor stands, from 0. */
+  /** The zero-based cursor position. */
   get cursor(): { readonly row: number; readonly column: number } {
     const { cursorX, cursorY } = this.#terminal.buffer.active;
     return { row: cursorY, column: cursorX };
   }
 
-  /** Waits until the condition holds. @throws Error with the screen as it is when it does not in time */
+  /**
+   * Waits until the condition is true.
+   *  @throws Error with the screen's contents if the wait times out
+   */
   async until(description: string, condition: (terminal: PseudoTerminal) => boolean): Promise<void> {
     const deadline = performance.now() + WAIT_MS_MAX;
     while (!condition(this)) {
@@ -112,23 +114,23 @@ export class PseudoTerminal {
     }
   }
 
-  /** Waits until the screen holds a text. */
+  /** Waits until the screen contains `text`. */
   waitForText(text: string): Promise<void> {
     return this.until(`"${text}"`, () => this.text().includes(text));
   }
 
-  /** True once the process stands still: only then may it be told to go on. */
+  /** True once the process is stopped. SIGCONT must not be sent earlier. */
   get isStopped(): boolean {
     const stat = readFileSync(`/proc/${this.#process.pid}/stat`, 'latin1');
     return stat.slice(stat.lastIndexOf(')') + 2).startsWith('T');
   }
 
-  /** Ends it, whatever it does. */
+  /** Kills the process and disposes of the emulator. */
   async close(): Promise<void> {
     try {
       this.#process.kill('SIGKILL');
     } catch {
-      // It has ended already.
+      // The process has already exited.
     }
     await this.exited;
     this.#terminal.dispose();

@@ -1,4 +1,7 @@
-/** A recording as a person has it before them: the moment of a failure, what led to it, and nothing that acts on the terminal. */
+/**
+ * Tests `concord replay`: it opens at a failure, rewinds to its cause, and neutralizes escape sequences in the
+ * recording.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,7 +21,10 @@ const ESC = '\u001b';
 const [UP, DOWN, LEFT, F2, F9] = [`${ESC}[A`, `${ESC}[B`, `${ESC}[D`, `${ESC}OQ`, `${ESC}[20~`];
 const ESCAPE_INJECTION = `a${ESC}[31mred${ESC}]0;title\u0007\u202eabc\u0000`;
 
-/** A drill in which n1 is killed, and a message is lost that was acknowledged just before. It opens there. */
+/**
+ * Builds the recording of a drill in which n1 is killed and a message acknowledged just before is lost. It opens at the
+ * loss.
+ */
 function createFailedDrillRecording(): Buffer {
   const screen = healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
   const addEvent = (kind: 'process' | 'warn', text: string) =>
@@ -26,15 +32,13 @@ function createFailedDrillRecording(): Buffer {
   for (let second = 0; second < 12; second++) screen.advance(1000);
   addEvent('process', 'drill started');
   screen.advance(2000).setProcesses(['n1', 'killed'], ['n2'], ['n3']).observe(downEvent('n1', ESCAPE_INJECTION));
-  screen
-    .advance(340)
-    .observe(
-      statusEvent('n2', {
-        c: leaderState('n2', { term: 4, since_ms: 10 }),
-        s0: leaderState('n2', { term: 8, since_ms: 10 }),
-      }),
-      statusEvent('n3', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }),
-    );
+  screen.advance(340).observe(
+    statusEvent('n2', {
+      c: leaderState('n2', { term: 4, since_ms: 10 }),
+      s0: leaderState('n2', { term: 8, since_ms: 10 }),
+    }),
+    statusEvent('n3', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }),
+  );
   addEvent('process', 'drill step: kill n1');
   const id = screen.state.nextId;
   screen.store.dispatch({ kind: 'output', change: { do: 'queued', id, line: 'read note' } });

@@ -1,4 +1,4 @@
-/** What the screen is shown in: an ordinary session, a failover, damage, many nodes. */
+/** Scenarios for TUI tests, such as an ordinary session, a failover, corruption and a larger cluster. */
 import type { Observation } from '../../protocol/client/types.js';
 import type { CacheLine, CacheState, LockState, QueueState, RecentFile, SlowState } from '../../protocol/node-state.js';
 import { SAMPLE_TRACE } from '../unit/traced.js';
@@ -31,7 +31,7 @@ const NODE_ROWS = [
   { id: 'n2', address: '127.0.0.1:7102', state: 'up', role: 'follower', term: 7, commit: 1042, lag: 0 },
 ];
 
-/** Some seconds of an ordinary session. */
+/** Simulates a few seconds of an ordinary session. */
 export function sessionScene(screen: RenderedScreen): RenderedScreen {
   screen.observe(...healthyEvents(1000)).advance(1000);
   for (const commit of [1010, 1042, 1050, 1100]) screen.observe(...healthyEvents(commit)).advance(1000);
@@ -44,7 +44,7 @@ export function sessionScene(screen: RenderedScreen): RenderedScreen {
     .setSession({ id: 12, state: 'open' });
 }
 
-/** The leader was killed a moment ago; n2 took over, and n3 is behind. */
+/** Simulates a failover: the leader was just killed, n2 has taken over, and n3 is lagging. */
 export function failoverScene(screen: RenderedScreen): RenderedScreen {
   sessionScene(screen).setProcesses(localNode('n1'), localNode('n2'), localNode('n3')).advance(1000);
   screen
@@ -70,7 +70,7 @@ export function failoverScene(screen: RenderedScreen): RenderedScreen {
     .edit({ do: 'type', text: 'enq' });
 }
 
-/** n1 has just written `city`, of which n2 had a copy; n2 and n3 share another key. */
+/** Simulates cache activity: n1 has just written `city` and invalidated n2's copy, and n2 and n3 share another key. */
 export function cacheScene(screen: RenderedScreen): RenderedScreen {
   const line = (key: string, state: CacheLine['state'], cause: CacheLine['cause'], since_ms: number, version = 2) => ({
     ...{ key, state, version, cause, since_ms },
@@ -91,7 +91,7 @@ export function cacheScene(screen: RenderedScreen): RenderedScreen {
     .advance(200);
 }
 
-/** Two workers on `jobs`; nobody has looked at the dead letters of `mail`. */
+/** Simulates workers on the queue `jobs`, and new dead letters in the queue `mail`. */
 export function queueScene(screen: RenderedScreen): RenderedScreen {
   const emptyQueue = { ready: 0, delayed: 0, taken: 0, dead: 0, came: 0, left: 0, workers: 0, clients: [] };
   const pushQueues = (jobs: Partial<QueueState>, dead: number) =>
@@ -109,7 +109,7 @@ export function queueScene(screen: RenderedScreen): RenderedScreen {
   return pushQueues({ ready: 212, taken: 3, came: 1066, left: 851, ...workers }, 2).advance(1000);
 }
 
-/** This terminal holds `deploy`, for which others wait; and w1 a lock that nobody wants. */
+/** Simulates locks: this client holds `deploy`, which has waiters, and w1 holds an uncontended lock. */
 export function lockScene(screen: RenderedScreen): RenderedScreen {
   const base = { mode: 'x', held: 1, waiting: 0, queue: [] } as const;
   const locks: LockState[] = [
@@ -122,7 +122,7 @@ export function lockScene(screen: RenderedScreen): RenderedScreen {
   return screen.observe({ kind: 'status', node: 'n1', whole: false, state: { locks } });
 }
 
-/** The disk of n2 was slow for a while: the nodes have noticed it, and somebody traces a command. */
+/** Simulates a slow disk on n2, with slow requests in the node status and a traced command. */
 export function traceScene(screen: RenderedScreen): RenderedScreen {
   const disk = { what: 'disk', where: 'n2', who: '', ms: 201.4 } as const;
   const way = { what: 'way', where: 'n1', who: 'n2', ms: 0.6 } as const;
@@ -154,7 +154,7 @@ export function traceScene(screen: RenderedScreen): RenderedScreen {
     );
 }
 
-/** Two files: the newer one has not come to n3 yet. */
+/** Simulates two files, the newer of which is not on n3 yet. */
 export function fileScene(screen: RenderedScreen): RenderedScreen {
   const files: RecentFile[] = [
     { path: 'models/night.bin', version: 9, size: 1.2e9, on: ['n1', 'n2'], missing: ['n3'] },
@@ -165,7 +165,7 @@ export function fileScene(screen: RenderedScreen): RenderedScreen {
 
 const EMPTY_CACHE = { modified: 0, exclusive: 0, shared: 0, invalid: 0, hits: 0, misses: 0 };
 
-/** The log of n3 was damaged: it has come back. */
+/** Simulates n3 restarting with a corrupt log. */
 export function repairScene(screen: RenderedScreen, unheard: readonly string[], leader: string): RenderedScreen {
   const repairingState = { leader, repairing: true, commit: 0, applied: 0, last: 0 };
   const repair = { unheard, damaged: [{ part: 'log', aside: 'log.damaged-1' }] } as const;
@@ -175,7 +175,7 @@ export function repairScene(screen: RenderedScreen, unheard: readonly string[], 
 
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
-/** Five nodes; `c` on all of them, and 32 shards on three each, led by the first of these. */
+/** Simulates five nodes, with `c` on all of them and 32 shards on three each. A group's first voter leads it. */
 export function fiveNodeScene(
   screen: RenderedScreen,
   { leaving, moving }: { leaving: string; moving: string },
@@ -203,7 +203,7 @@ export function fiveNodeScene(
   return screen.advance(1000);
 }
 
-/** What a node tells of the members when it has lost one. */
+/** Builds a status event in which `node` reports that it is disconnected from the member `lost`. */
 export function memberLostEvent(node: string, lost: string): Observation {
   const members = FIVE_NODES.map((id) => ({ id, address: addressOf(id), connected: id !== lost, leaving: false }));
   return { kind: 'status', node, whole: false, state: { members } };

@@ -1,4 +1,4 @@
-/** A make-believe cluster for tests of the screen: its news, a language of a few words, and replies. */
+/** Builders for a fake cluster in TUI tests: status events, command replies and a small grammar. */
 import type { Observation } from '../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
@@ -10,12 +10,12 @@ import type { Reply } from '../../tui/session/reply.js';
 
 const IDS = ['n1', 'n2', 'n3'];
 
-/** The address of a node, n1 at port 7101. */
+/** Returns a node's address. n1 has port 7101, n2 has 7102, and so on. */
 export function addressOf(id: string): string {
   return `127.0.0.1:${7100 + Number(id.slice(1))}`;
 }
 
-/** State of a replica; what is not given is that of a quiet follower of n1 in term 7. */
+/** Builds a replica's state. The default is an idle follower of n1 in term 7. */
 export function groupState(overrides: Partial<GroupState> = {}): GroupState {
   return {
     role: 'follower',
@@ -39,14 +39,14 @@ export function groupState(overrides: Partial<GroupState> = {}): GroupState {
   };
 }
 
-/** State of a replica that leads, all others having everything. */
+/** Builds the state of a leader replica whose followers are all caught up. */
 export function leaderState(id: string, overrides: Partial<GroupState> = {}): GroupState {
   const commit = overrides.commit ?? 1042;
   const match = Object.fromEntries(IDS.map((item) => [item, commit]));
   return groupState({ role: 'leader', leader: id, match, ...overrides });
 }
 
-/** The whole state of a node, as news. */
+/** Builds a status event with a node's complete state. */
 export function statusEvent(
   id: string,
   groups: Record<string, GroupState>,
@@ -73,7 +73,7 @@ export function statusEvent(
   return { kind: 'status', node: id, whole: true, state };
 }
 
-/** News that the connection to a node is up or down. */
+/** Builds the event for an established connection to a node. */
 export function upEvent(id: string): Observation {
   return { kind: 'up', node: id, address: addressOf(id) };
 }
@@ -81,7 +81,7 @@ export function downEvent(id: string, reason: string): Observation {
   return { kind: 'down', node: id, address: addressOf(id), reason };
 }
 
-/** The news of three healthy nodes, n1 leading both groups, and doing most of the work. */
+/** Builds the events of three healthy nodes, of which n1 leads both groups and serves most requests. */
 export function healthyEvents(commit = 1042): Observation[] {
   const s0 = { commit, applied: commit, last: commit };
   return [
@@ -97,19 +97,19 @@ export function healthyEvents(commit = 1042): Observation[] {
   ];
 }
 
-/** A local node as its keeper tells it. */
+/** Builds a local node's state, as the supervisor reports it. */
 export function localNode(id: string, state: ProcessState = 'running'): LocalNode {
   const pid = state === 'running' || state === 'paused' ? 41_230 + Number(id.slice(1)) : null;
   return { id, address: addressOf(id), data: `/tmp/${id}`, state, pid, reason: '' };
 }
 
-/** A reply that went well. */
+/** Builds a successful reply. */
 export function okReply(command: string, result: unknown, overrides: Partial<Reply> = {}): Reply {
   const metadata = { node: 'n1', group: 's0', term: 7, index: 1043, ms: 2.1 };
   return { command, ok: true, result, error: null, ...metadata, ...parsedField(command), ...overrides };
 }
 
-/** What a reply carries of its line besides the text: the command, if it is one. */
+/** Returns the `parsed` field of a reply, or an empty object if the line is not a valid command. */
 export function parsedField(line: string): Pick<Reply, 'parsed'> {
   try {
     return { parsed: parseCommand(line) };
@@ -118,7 +118,7 @@ export function parsedField(line: string): Pick<Reply, 'parsed'> {
   }
 }
 
-/** A reply that is an error of the catalogue. */
+/** Builds an error reply for an error code. */
 export function errorReply(command: string, code: ErrorCode, message?: string): Reply {
   const { definite, meaning } = CODES[code];
   const hint = cliHint({ code, ...CODES[code] });
@@ -143,7 +143,7 @@ const SIGNATURES: Readonly<Record<string, string>> = {
   log: 'log [n=20] [--from i]',
 };
 
-/** A language of six words. */
+/** A grammar with six commands, for completion and hints. */
 export const fakeGrammar: PromptGrammar = {
   complete(line, cursor, names) {
     const typed = line.slice(0, cursor);

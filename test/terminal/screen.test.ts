@@ -1,4 +1,4 @@
-/** What the screen shows at each size: golden pictures, and what holds for every picture. */
+/** Tests what the TUI shows at each size, with golden files and invariants of every frame. */
 import '../../tui/env.js';
 import { expect } from 'chai';
 import fc from 'fast-check';
@@ -411,7 +411,7 @@ describe('TUI rendering', () => {
         expect(await screen.text()).to.match(/n2 .*fault: partitioned from|fault: partitioned from n1 n3/);
       screen.observe(downEvent('n2', 'connection closed'));
       expect(await headerRow()).to.match(size.columns > 50 ? /faults/ : /heal n2|faults/);
-      // What was told by a process that is gone is no fault that is on.
+      // Faults that were reported by a killed process are no longer active.
       screen.setProcesses(localNode('n1'), localNode('n2', 'killed'), localNode('n3'));
       expect(await headerRow()).not.to.match(/faults|heal/);
     });

@@ -1,4 +1,4 @@
-/** Words for one node: what they answer, from memory and from disk, and that they answer in every case. */
+/** Tests that a node responds to every admin request, whether the data comes from memory or from disk. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { AdminHandler } from '../../node/requests/admin.js';
@@ -22,7 +22,7 @@ describe('admin requests', () => {
   let client: RecordingClient;
   let admins: Map<string, AdminHandler>;
   let diskReads: number;
-  /** First entries of runs that the log gives back before they are read. */
+  /** First indexes of the entry batches that the Raft log compacts before they can be read. */
   let compactedIndexes: Set<number>;
   let checkpoint: number;
   let correlation: number;
@@ -131,7 +131,7 @@ describe('admin requests', () => {
 
   describe('the `log` request', () => {
     let session: number;
-    /** Index of the no-op that began this term. */
+    /** Index of the no-op entry that began the current term. */
     let noopIndex: number;
 
     function appendEntries(): void {
@@ -148,7 +148,7 @@ describe('admin requests', () => {
 
     const readLog = (argument: object, node = 'n1') =>
       responseTo(sendRequest('log', { group: 's0', ...argument }, { node })) as LogRow[];
-    /** Counted from the no-op on. */
+    /** Returns the indexes of the listed log entries, relative to the term's no-op entry. */
     const listIndexes = (count: number, from?: number) =>
       readLog(from === undefined ? { count } : { count, from: noopIndex + from }).map(({ index }) => index - noopIndex);
 
@@ -218,7 +218,7 @@ describe('admin requests', () => {
         on: [],
       });
       expect(remainingRows.map(({ index }) => index - noopIndex)).to.deep.equal([3, 4, 5]);
-      // Who asks for a few from the middle of what is gone gets the first that are there.
+      // A request for a few entries inside the compacted range returns the first entries that still exist.
       expect(listIndexes(2, 1)).to.deep.equal([2, 3, 4]);
       expect(listIndexes(2, 3)).to.deep.equal([3, 4]);
       expect(listIndexes(3)).to.deep.equal([3, 4, 5]);

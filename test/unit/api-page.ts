@@ -30,11 +30,11 @@ general [error codes](../../docs/error-codes.md), such as TIMEOUT or UNREACHABLE
 /** The exports of `concord` and `concord/testing`. */
 export function readPublicExports(): Export[] {
   const exports = ['protocol/client/index.d.ts', 'tui/testing.d.ts'].flatMap((file) => readExports(join(DIST, file)));
-  // The members of a constant are data: the error codes have a page of their own.
+  // Omit the members of constants, which are data. The error codes have their own page.
   return exports.map((item) => (item.signature.startsWith('const ') ? { ...item, members: [] } : item));
 }
 
-/** The parts of a doc comment. A part that the comment lacks is ''. */
+/** Splits a doc comment into its text, default value and tags. A missing part is ''. */
 export function parseDoc(doc: string): Readonly<Record<'text' | 'defaultValue' | 'throws' | 'deprecated', string>> {
   const [body = '', ...tags] = doc.split(/ ?@(?=throws |deprecated )/);
   const tag = (name: string) => tags.find((item) => item.startsWith(name))?.slice(name.length + 1) ?? '';

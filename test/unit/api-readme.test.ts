@@ -1,4 +1,4 @@
-/** protocol/client/docs/api.md matches the library's declarations. UPDATE=1 writes the page. */
+/** Tests that protocol/client/docs/api.md matches the library's declarations. `UPDATE=1` regenerates the page. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -9,7 +9,7 @@ import { projectRoot } from '../mutations/source.js';
 import { parseDoc, readPublicExports, renderApiPage } from './api-page.js';
 import type { Declaration } from './declarations.js';
 
-/** Every declaration and member at any depth, with its path, such as `Queue.dequeue.wait_ms`. */
+/** Lists every declaration and nested member with its path, such as `Queue.dequeue.wait_ms`. */
 function flattenWithPaths(
   declarations: readonly Declaration[],
   prefix = '',

@@ -1,17 +1,23 @@
-/** What is shared out costs the least, whatever it costs: held against all ways that there are. */
+/**
+ * Tests that `assignReplicas` finds the cheapest assignment of shard replicas to nodes, by comparing it with a
+ * brute-force search.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { assignReplicas, type NodeOption } from '../../node/shards/assignment.js';
 
 const nodes = ['a', 'b', 'c', 'd'];
 
-/** All ways to choose so many of `items`. */
+/** Returns every combination of `count` elements of `items`. */
 function combinations<T>(items: readonly T[], count: number): T[][] {
   if (count === 0) return [[]];
   return items.flatMap((item, i) => combinations(items.slice(i + 1), count - 1).map((rest) => [item, ...rest]));
 }
 
-/** What a way costs, with burdens that grow by what `burdens` says; Infinity when a node has more than there are burdens. */
+/**
+ * Returns the total cost of an assignment. A node's nth replica adds the nth element of `loadCosts`, or Infinity if
+ * there is none.
+ */
 function costOf(assignment: readonly (readonly NodeOption[])[], loadCosts: readonly number[]): number {
   const loads = new Map<string, number>();
   let sum = 0;

@@ -1,4 +1,4 @@
-/** Objects that do one thing after the other, written as plainly as can be, to hold the checker's models against. */
+/** Simple sequential specifications of each data type, used as a reference for the linearizability checker's models. */
 import { isDeepStrictEqual } from 'node:util';
 import { type HistoryOperation, isOk } from '../simulation/history/history.js';
 import type { LockInput, LockOutput } from '../simulation/history/lock.js';
@@ -7,10 +7,12 @@ import type { RegisterInput, RegisterOutput, RegisterValue } from '../simulation
 import type { SetInput, SetOutput } from '../simulation/history/set.js';
 import type { VersionedKeyInput, VersionedValue } from '../simulation/history/versions.js';
 
-/** An object: what it may become and answer when it is asked for something. */
+/** A sequential specification: the possible next states and outputs of an object for each input. */
 export interface SequentialSpec<S, I, O> {
   readonly init: S;
-  /** With `told`, what is asked is whether it may answer that: other answers may be left out. */
+  /**
+   * If `observed` is given, the caller only checks whether that output is possible, so other outcomes can be omitted.
+   */
   run(state: S, input: I, observed?: O): readonly (readonly [state: S, output: O])[];
 }
 
@@ -35,11 +37,11 @@ export const queueSpec: SequentialSpec<QueueSpecState, QueueInput, QueueOutput> 
 };
 
 interface RedeliveryQueueSpecState extends QueueSpecState {
-  /** With callers who may never confirm them: back whenever it pleases, or never. */
+  /** Messages delivered to callers that may never confirm them. Each can return to the queue at any time, or never. */
   readonly unconfirmed: readonly QueueMessage[];
 }
 
-/** Who is told a message keeps it, or has it for a while: its session ends then. */
+/** A queue in which a caller either keeps a dequeued message, or holds it only until the caller's session ends. */
 export const redeliveryQueueSpec: SequentialSpec<RedeliveryQueueSpecState, QueueInput, QueueOutput> = {
   init: { messages: [], unconfirmed: [], next: 1 },
   run(state, input, observed) {
@@ -79,8 +81,8 @@ export const registerSpec: SequentialSpec<RegisterValue, RegisterInput, Register
 };
 
 /**
- * Who finds nothing there is told no version, and others may not be told it. Only a compare-and-set that is to delete always knows: the version
- * tells it whether it did, or found nothing.
+ * A versioned key. A caller that finds no value gets no version, and other callers may not get one either. Only a
+ * deleting compare-and-set always gets the version, which shows whether it deleted a value or found none.
  */
 export const versionedKeySpec: SequentialSpec<VersionedValue, VersionedKeyInput, VersionedValue> = {
   init: { value: null, version: 0 },
@@ -102,7 +104,7 @@ interface LockSpecState {
   readonly highestCheckedToken: number;
 }
 
-/** A grant ends on its own only when `may_expire`. */
+/** Specifies an exclusive lock with fencing tokens. A grant can end without a release only if `may_expire` is true. */
 export function createLockSpec(may_expire: boolean): SequentialSpec<LockSpecState, LockInput, LockOutput> {
   const run = (state: LockSpecState, input: LockInput, observed?: LockOutput): [LockSpecState, LockOutput][] => {
     const { token, held, highestCheckedToken } = state;
@@ -140,7 +142,9 @@ export const setSpec: SequentialSpec<readonly string[], SetInput, SetOutput> = {
   },
 };
 
-/** Can the history be explained? Tries every order, and every choice of the unknown operations that ran. */
+/**
+ * Checks linearizability by brute force: tries every order, and every subset of the operations with an unknown outcome.
+ */
 export function isLinearizableByBruteForce<S, I, O>(
   spec: SequentialSpec<S, I, O>,
   history: readonly HistoryOperation<I, O>[],
@@ -161,7 +165,9 @@ export function isLinearizableByBruteForce<S, I, O>(
   );
 }
 
-/** Replays an order that the checker found: true when the object answers so. */
+/**
+ * Replays an operation order that the checker found. Returns true if the specification can produce the same outputs.
+ */
 export function canReplay<S, I, O>(spec: SequentialSpec<S, I, O>, order: readonly HistoryOperation<I, O>[]): boolean {
   let states: readonly S[] = [spec.init];
   for (const operation of order) {

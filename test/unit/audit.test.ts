@@ -1,4 +1,4 @@
-/** The audit log: which requests are logged, what a line contains, and its rate limits. */
+/** Tests the audit log: which requests are logged, what a line contains, and its rate limits. */
 import { expect } from 'chai';
 import { FAULT_COMMANDS } from '../../node/faults/injection.js';
 import type { Client } from '../../node/network/client.js';
@@ -51,7 +51,7 @@ describe('the audit log', () => {
   });
 
   it('covers every operation that can require the `operate` permission', () => {
-    // Also finds a permission that depends on the argument, which the audit log cannot derive by itself.
+    // Also finds a permission that depends on the argument, which the audit log cannot derive automatically.
     const names = Object.keys(OPERATIONS) as OperationName[];
     const privileged = names.filter((name) => {
       const { needs } = OPERATIONS[name];

@@ -1,10 +1,12 @@
-/** Which authority new secrets are for, and what `doctor` reports during a change of CA. */
+/**
+ * Tests which certificate authority (CA) new secrets are issued for, and what `doctor` reports during a CA rotation.
+ */
 import { expect } from 'chai';
 import { findNextAuthority, type UserAuthorities } from '../../protocol/tls/authorities.js';
 import { buildAuthorityReport } from '../../tui/doctor/authorities.js';
 import type { NodeCertificate } from '../../tui/session/roots.js';
 
-/** Each authority is a letter, and a later letter was created later. */
+/** Builds a node's certificate state. Each CA is one letter, and a later letter means a newer CA. */
 function createNodeCertificate(
   id: string,
   trusted: string,

@@ -1,4 +1,4 @@
-/** The format of backups: what was written comes back, and nothing else passes. */
+/** Tests the backup file format: records round-trip, and a truncated or modified backup is rejected. */
 import { expect } from 'chai';
 import {
   type BackupRecord,

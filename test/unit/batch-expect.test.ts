@@ -1,4 +1,7 @@
-/** What a batch's steps are made of: variables in text, expectations and what is different where they do not hold. */
+/**
+ * Tests the building blocks of batch file steps: variable substitution, expectations, and the diff for a failed
+ * expectation.
+ */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { type DiffLine, formatDiff } from '../../tui/batch/diff.js';
@@ -16,12 +19,12 @@ import { parseCommand } from '../../tui/grammar/index.js';
 import { errorReply, successReply } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 
-/** A command with its variables filled in. */
+/** Returns the command with its variables substituted. */
 function substitute(text: string, values: Record<string, unknown>): string {
   return fillCommand(parseTemplate(text), (name) => values[name]).text;
 }
 
-/** A reply with this result. */
+/** Builds a successful reply with the given result. */
 function createReply(result: unknown, extra: Partial<Reply> = {}): Reply {
   return { ...successReply('x', { result }, 1), ...extra };
 }

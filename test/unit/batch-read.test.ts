@@ -1,4 +1,4 @@
-/** Batch files: what is read from them, and how every mistake is told with its line and column. */
+/** Tests batch file parsing, and that every error is reported with its line and column. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,12 +8,12 @@ import { type Batch, flattenSteps } from '../../tui/batch/batch.js';
 import { BATCH_LIMITS } from '../../tui/batch/limits.js';
 import { parseBatch, readBatch } from '../../tui/batch/read.js';
 
-/** The batch in a text, which stands in a YAML file unless another is named. */
+/** Parses `text` as a batch file. The file name determines the format (default: YAML). */
 function parseText(text: string, file = 'b.yaml', set: Record<string, unknown> = {}): Batch {
   return parseBatch(text, file, { set: new Map(Object.entries(set)) });
 }
 
-/** Every mistake that is told of a text. */
+/** Returns every parse error in `text`, formatted as `line:column message`. */
 function parseErrors(text: string, file = 'b.yaml', set: Record<string, unknown> = {}): string[] {
   try {
     parseText(text, file, set);
@@ -27,7 +27,7 @@ function parseErrors(text: string, file = 'b.yaml', set: Record<string, unknown>
   return [];
 }
 
-/** A batch whose only client has these lines under `steps:`. */
+/** Builds a single-client batch file with these lines under `steps:`. */
 const batchWithSteps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
 describe('batch file parsing', () => {

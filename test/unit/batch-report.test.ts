@@ -1,4 +1,4 @@
-/** What a batch tells: lines for people, objects for programs. */
+/** Tests the report of a batch run, in human-readable text and in JSON. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { BatchTotals } from '../../tui/batch/ended.js';
@@ -17,7 +17,7 @@ import { type BatchRunResult, createQueueCluster, runBatchText } from './batch-w
 const PLAIN_STYLE: ReportStyle = { colour: false, glyphs: false, columns: 80 };
 const ESCAPE = '\u001b[';
 
-/** A batch with everything a report can show. */
+/** A batch file that produces everything a report can show. */
 const SAMPLE_BATCH = `version: 1
 clients:
   - name: one
@@ -39,7 +39,7 @@ clients:
         expect: { field: result, below: 0 }
 `.replace('- enqueue({"a":1})', `- 'enqueue({"a":1})'`);
 
-/** The lines of a played batch, with times that are always the same. */
+/** Formats the report lines of a batch run, with every duration fixed at 3 ms. */
 function formatReport({ ended, batch }: BatchRunResult, style = PLAIN_STYLE): string[] {
   return ended.flatMap((step) => formatStep({ ...step, ms: 3 }, batch, style).split('\n'));
 }

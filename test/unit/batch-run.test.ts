@@ -1,4 +1,4 @@
-/** Batches as they run: steps in order, clients in parallel, what stops them, and the exit code. */
+/** Tests running batch files: step order, parallel clients, what stops a run, and the exit code. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { BATCH_LIMITS } from '../../tui/batch/limits.js';
@@ -6,10 +6,10 @@ import { EXIT } from '../../tui/plain/exit-code.js';
 import { type BatchRunResult, createQueueCluster, runBatchText } from './batch-world.js';
 import { bodyOf, type RecordedRequest, untilCancelled } from './terminal-fakes.js';
 
-/** A batch whose only client has these lines under `steps:`. */
+/** Builds a single-client batch file with these lines under `steps:`. */
 const batchWithSteps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
-/** What was missed: the only miss of a batch. */
+/** Returns the failed step of a batch run, and asserts that exactly one step failed. */
 function onlyFailedStep({ ended }: BatchRunResult) {
   const [first, ...more] = ended.filter(({ outcome }) => outcome === 'missed');
   expect(more).to.be.empty;

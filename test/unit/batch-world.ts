@@ -1,4 +1,4 @@
-/** Batches played on a fake cluster, in a time that passes only where a batch waits. */
+/** Runs batch files against a fake cluster, with a clock that advances only when the batch waits. */
 
 import { encode } from '../../protocol/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -18,31 +18,29 @@ import {
   statusWithout,
 } from './terminal-fakes.js';
 
-/** What a played batch came to. */
 export interface BatchRunResult {
   readonly batch: Batch;
   readonly ended: readonly StepResult[];
   readonly totals: BatchTotals;
-  /** Each step as `client command outcome`. */
+  /** One `client command outcome` line per step. */
   readonly lines: readonly string[];
 }
 
-/** How it is played. */
 export interface BatchHarnessOptions {
   readonly cluster?: FakeCluster | ConcordError;
   readonly stopOnError?: boolean;
   readonly file?: string;
-  /** Called before the first step, with the ways to interrupt once and twice. */
+  /** Called before the first step, with functions that send the first and the second interrupt. */
   readonly interrupts?: (interruptOnce: () => void, interruptAgain: () => void) => void;
-  /** Gets the way to let time pass besides. */
+  /** Receives a function with which the test can advance the clock. */
   readonly clock?: (pass: (ms: number) => void) => void;
-  /** Told of each session that is asked for. */
+  /** Called whenever the run requests a client's session. */
   readonly onContext?: (client: string) => void;
-  /** Told of each client that vanishes. */
+  /** Called whenever a `vanish` step disconnects a client. */
   readonly onVanish?: (client: string) => void;
 }
 
-/** Plays the batch in `text`, YAML unless the file is said to be another. */
+/** Parses and runs the batch file in `text`. The format is YAML unless `options.file` has another extension. */
 export async function runBatchText(text: string, options: BatchHarnessOptions = {}): Promise<BatchRunResult> {
   const batch = parseBatch(text, options.file ?? 'b.yaml', { set: new Map() });
   const [interrupt, hurry] = [new AbortController(), new AbortController()];
@@ -77,7 +75,7 @@ export async function runBatchText(text: string, options: BatchHarnessOptions = 
   return { batch, ended, totals, lines };
 }
 
-/** A cluster whose queue is a list, for real; `more` answers come first. */
+/** Creates a fake cluster with a working in-memory queue. `overrides` replace its default responses. */
 export function createQueueCluster(overrides: PresetResponses = {}): FakeCluster {
   const bodies: unknown[] = [];
   return new FakeCluster({
@@ -89,7 +87,7 @@ export function createQueueCluster(overrides: PresetResponses = {}): FakeCluster
   });
 }
 
-/** A clock that jumps to the end of every pause. */
+/** A fake clock that completes every sleep immediately by advancing its time. */
 class InstantSleepClock implements BatchClock {
   #now = 0;
 
@@ -102,7 +100,7 @@ class InstantSleepClock implements BatchClock {
   }
 
   async sleep(ms: number, signal: AbortSignal): Promise<void> {
-    // Others get their turn, as in a real pause.
+    // Yield to the event loop so that other clients can run, as they would during a real sleep.
     await new Promise((resolve) => setImmediate(resolve));
     if (!signal.aborted) this.advance(ms);
   }

@@ -1,4 +1,7 @@
-/** `concord bench compare` without the servers that it is about: turns and medians, its tables, the protocols, and processes that end. */
+/**
+ * Tests `concord bench compare` against mock servers: interleaved runs, medians, tables, wire protocols and process
+ * cleanup.
+ */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer as createHttpServer } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
@@ -28,7 +31,10 @@ const FIGURES = {
   ...{ other_cores: 0.25, elections: 0, errors: 0, error_codes: {}, load_before: 1, load_after: 2 },
 };
 
-/** Measures two depths, with these rates at the second one, turn by turn. */
+/**
+ * Creates a fake server that reports two pipeline depths. `rates` has its throughput at the second depth, one value per
+ * round.
+ */
 function createContender(name: string, rates: number[], measured: string[] = []): Contender {
   return {
     ...{ name, version: '1.2.3', command: 'write', nodes: 3, durable: 'majority' },
@@ -110,7 +116,7 @@ describe('benchmark comparison of servers', () => {
   });
 });
 
-/** Has a server listen for the time of `work`. */
+/** Listens on a free local port while `work` runs. */
 async function withListeningServer<T>(server: Server, work: (address: string) => Promise<T>): Promise<T> {
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   try {
@@ -126,7 +132,7 @@ describe('the write workload for other servers', () => {
     const write = async (key: string) => void written.push(key);
     const load = new WriteWorkload([{ write, close: () => {} }], 32 << 20);
     for (let i = 0; i < 3; i++) await load.createCalls()[0]?.();
-    // Two values of this size are as many as it lets a server keep.
+    // The workload's size limit allows a server to store only two values of this size.
     expect(written).to.deep.equal(['bench:1', 'bench:0', 'bench:1']);
     load.recordFailures(1, new ConcordError('INVALID', 'a hiccup'));
     await load.check();
@@ -164,7 +170,7 @@ describe('the benchmark client for Redis', () => {
       socket.on('data', (chunk) => {
         received += chunk;
         if (received.length < expected.length) return;
-        // An answer may come in pieces.
+        // A response can be split across several chunks.
         socket.write('+OK\r\n-OOM command not al');
         setImmediate(() => socket.write('lowed\r\n+OK\r\n'));
       });
@@ -222,7 +228,7 @@ describe('the benchmark client for etcd', () => {
       writer.close();
       expect(await writer.write('late').catch(({ code }) => code)).to.equal('UNREACHABLE');
     });
-    // Field 1 with 3 bytes, field 2 with 300: 0xac 0x02 in sevens of bits.
+    // Protobuf field 1 has 3 bytes, and field 2 has 300 bytes (0xac 0x02 as a varint).
     const message = Buffer.concat([Buffer.from('\x0a\x03key\x12\xac\x02', 'latin1'), Buffer.alloc(300, 'x')]);
     expect(requests[0]?.subarray(0, 5)).to.deep.equal(Buffer.from([0, 0, 0, 1, 308 - 256]));
     expect(requests[0]?.subarray(5)).to.deep.equal(message);
@@ -243,7 +249,10 @@ describe('the benchmark client for etcd', () => {
 });
 
 describe('the benchmark client for ZooKeeper', () => {
-  /** An answer with its length; the first one, to a session, looks different and is only counted. */
+  /**
+   * Encodes a length-prefixed response. A real session handshake response has another format, but the client only
+   * counts it.
+   */
   const encodeResponse = (request: number, outcome: number) => {
     const buffer = Buffer.alloc(20);
     buffer.writeInt32BE(16);
@@ -271,13 +280,13 @@ describe('the benchmark client for ZooKeeper', () => {
     });
     await withListeningServer(server, async (address) => {
       const writer = await connectZookeeper(address, 4);
-      // That it is there already is as good.
+      // The error "node exists" (-110) counts as success.
       await writer.createKey?.('a');
       await writer.write('a');
       expect(await writer.write('a').catch(({ message }) => message)).to.contain('error -4');
       writer.close();
     });
-    // Request 2, of type 5: the path, the value, any version.
+    // Request 2 has type 5 (setData), followed by the path, the value and version -1 (any).
     const setData = '\0\0\0\x02\0\0\0\x05\0\0\0\x02/a\0\0\0\x04xxxx\xff\xff\xff\xff';
     expect(frames[2]?.toString('latin1')).to.equal(setData);
     expect(frames[0]).to.have.length(4 + 8 + 4 + 8 + 4 + 16);
@@ -301,14 +310,14 @@ describe('the benchmark client for RabbitMQ', () => {
     readonly type: number;
     readonly content: Buffer;
   }
-  /** A method of a server, and the bytes behind it. */
+  /** Encodes an AMQP method frame from the server, followed by the bytes of its fields. */
   const method = (kind: number, id: number, ...fields: number[]) => {
     const content = [0, kind, 0, id, ...fields];
     return Buffer.from([1, 0, 1, 0, 0, 0, content.length, ...content, 0xce]);
   };
   const encodeShortString = (value: string) => [value.length, ...Buffer.from(value)];
   const ack = (message: number, isMultiple = false) => method(60, 80, ...[0, 0, 0, 0, 0, 0, 0, message], +isMultiple);
-  /** Answers what a client calls as RabbitMQ does, but for what `answer` knows better. */
+  /** Creates a mock server that responds like RabbitMQ, unless `override` returns a response for the method. */
   const createMockServer = (frames: Frame[], override: (methodId: string) => Buffer | undefined = () => undefined) =>
     createServer((socket) => {
       let received = Buffer.alloc(0);
@@ -330,7 +339,8 @@ describe('the benchmark client for RabbitMQ', () => {
           const [kind, id] = [frame.content.readUInt16BE(0), frame.content.readUInt16BE(2)];
           const customResponse = override(`${kind}.${id}`);
           if (customResponse !== undefined) socket.write(customResponse);
-          // Start-ok is followed by tune, tune-ok by nothing, and so is a message; other answers have the next number.
+          // Start-ok is followed by tune. Tune-ok and publish get no response. Any other response has the next method
+          // ID.
           else if (kind === 10 && id === 11) socket.write(method(10, 30, 7, 0xff, 0, 2, 0, 0, 0, 60));
           else if (id !== 31 && kind !== 60) socket.write(method(kind, id + 1));
         }
@@ -363,7 +373,7 @@ describe('the benchmark client for RabbitMQ', () => {
     expect(types).to.deep.equal([...[1, 2, 3], ...[1, 2, 3], ...[1, 2, 3], ...[1, 2, 3], ...[1, 2, 3], 1, 1]);
     const [publish, header, body] = frames.slice(-17).map(({ content }) => content.toString('latin1'));
     expect(publish).to.equal('\0\x3c\0\x28\0\0\0\x05bench\0');
-    // Four bytes, and delivery mode 2.
+    // The content header has body size 4 and delivery mode 2 (persistent).
     expect(header).to.equal('\0\x3c\0\0\0\0\0\0\0\0\0\x04\x10\0\x02');
     expect(body).to.equal('xxxx');
     expect(methodFrames(frames, 50, 30)).to.have.length(1);
@@ -377,7 +387,7 @@ describe('the benchmark client for RabbitMQ', () => {
       async (address) => {
         const writer = await connectRabbitmq(address, 300_000);
         await writer.write('any');
-        // Answered when all before it has come.
+        // The purge response arrives only after the server has received all earlier frames.
         await writer.purge?.();
         writer.close();
       },
@@ -395,7 +405,7 @@ describe('the benchmark client for RabbitMQ', () => {
     );
     const [declareFrame, request] = [leader, follower].map((frames) => methodFrames(frames, 50, 10)[0]?.content);
     expect(declareFrame?.toString('latin1')).to.contain('x-queue-typeS\0\0\0\x06quorum');
-    // Durable; and only if it is there.
+    // Flags: 2 is durable, and 3 is durable and passive (the queue must already exist).
     expect([declareFrame?.[12], request?.[12]]).to.deep.equal([2, 3]);
     const unknown = method(20, 40, 1, 148, ...encodeShortString('NOT_FOUND - no queue'), 0, 50, 0, 10);
     const serverWithoutQueue = createMockServer([], (method) => (method === '50.10' ? unknown : undefined));
@@ -453,7 +463,7 @@ describe('server processes for benchmark comparisons', () => {
     const listen = "net.createServer().listen(process.env.OWN, '127.0.0.1')";
     const portOf = (address = '') => address.split(':')[1] ?? '';
     const createSettings = ({ addresses, dependencyAddress }: NodeLayout) => ({
-      // Ends when nobody answers there.
+      // The process exits if the dependency is not listening.
       args: ['-e', dependencyAddress === '' ? listen : `net.connect(process.env.OTHER, '127.0.0.1', () => ${listen})`],
       extraEnv: { OWN: portOf(addresses[0]?.[0]), OTHER: portOf(dependencyAddress) },
     });
@@ -480,7 +490,7 @@ describe('server processes for benchmark comparisons', () => {
     expect(await failure('/nowhere/mock')).to.match(/^START_FAILED Mock at .* exited during startup$/);
   });
 
-  /** Has this program be the redis-server that is held. */
+  /** Runs `work` with a fake `redis-server` on the PATH that executes the script `program`. */
   async function withFakeRedis(
     program: string,
     work: (hold: (signal: AbortSignal) => Promise<HostedServers>) => Promise<void>,
@@ -502,7 +512,7 @@ describe('server processes for benchmark comparisons', () => {
     await withFakeRedis(listen, async (hold) => {
       const interruption = new AbortController();
       const held = await hold(interruption.signal);
-      // What is measured by then is told first.
+      // An interrupt leaves the servers running, because the results so far are reported first.
       interruption.abort();
       const pid = held.running.get('redis')?.pids['redis1'] ?? 0;
       expect(process.kill(pid, 0)).to.equal(true);

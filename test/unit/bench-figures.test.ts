@@ -1,4 +1,6 @@
-/** What `concord bench` makes of what it saw: what processes used between two marks, figures, tables in 80 columns. */
+/**
+ * Tests the results of `concord bench`: resource usage between two samples, derived statistics, and 80-column tables.
+ */
 import { expect } from 'chai';
 import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/metrics.js';
 import { summarizeFailover } from '../../tui/bench/failover.js';
@@ -231,7 +233,7 @@ describe('the results of a load benchmark', () => {
   });
 });
 
-/** Figures as large as they get. */
+/** Results with the largest realistic values, for testing column widths. */
 const WIDEST_RESULTS: LoadResult = {
   ...summarizeLoad({ ...SETTING, in_flight: 65_536, slow_disk_ms: 1000, clients: 64, size: 999_936 }, SAMPLE),
   ...{ per_second: 123_456, p50_ms: 4321.123, p99_ms: 4999.123, p999_ms: 5000.123, elections: 12, errors: 1000 },

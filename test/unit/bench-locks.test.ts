@@ -1,16 +1,16 @@
-/** The lock load of `concord bench`: who shares which lock, and how long a lock is on its way from one holder to the next. */
+/** Tests the lock workload of `concord bench`: how locks are shared, and how the handover between holders is timed. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { LockWorkload } from '../../tui/bench/lock-load.js';
 
-/** A cluster whose locks are granted, and taken back, when they are told to. */
+/** A fake cluster whose lock grants and releases complete only when the test triggers them. */
 class FakeLocks {
-  /** Names in the order in which they were asked for. */
+  /** Lock names, in the order in which they were requested. */
   readonly requestedNames: string[] = [];
   readonly #pendingGrants: (() => void)[] = [];
   readonly #pendingReleases: (() => void)[] = [];
 
-  /** As far as the load knows a cluster. */
+  /** The subset of `Cluster` that the workload uses. */
   get cluster(): Cluster {
     const defer = (pending: (() => void)[], value?: unknown) =>
       new Promise((resolve) => pending.push(() => resolve(value)));
@@ -21,12 +21,12 @@ class FakeLocks {
     return { lock: (name: string) => ({ acquire: () => acquire(name) }) } as unknown as Cluster;
   }
 
-  /** Grants what has waited longest. */
+  /** Grants the oldest pending lock request. */
   grant(): Promise<void> {
     return this.#completeOldest(this.#pendingGrants);
   }
 
-  /** Ends the release that began first. */
+  /** Completes the oldest pending release. */
   release(): Promise<void> {
     return this.#completeOldest(this.#pendingReleases);
   }

@@ -1,4 +1,4 @@
-/** How `concord bench` measures a load: what counts, in how many stretches, and what becomes of it when it is interrupted. */
+/** Tests how `concord bench` measures a workload: which calls count, split intervals, and interrupts. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { type MonitoredCluster, measureWorkload } from '../../tui/bench/measure.js';
@@ -13,7 +13,7 @@ const FAKE_TARGET: MonitoredCluster = {
   pids: new Map(),
 };
 
-/** A load on nothing, which counts what it is told. */
+/** A workload that uses no cluster and counts the calls that it receives. */
 class FakeWorkload implements Workload {
   readonly group = 's0';
   readonly handOvers = null;
@@ -38,7 +38,7 @@ class FakeWorkload implements Workload {
 
   setRecording(): void {}
 
-  /** Acts at the call so many calls from now. */
+  /** Runs `action` during the nth call from now, where n is `calls`. */
   runAfterCalls(calls: number, action: () => void): void {
     this.#actionAtCall = this.callCount + calls;
     this.#action = action;
@@ -95,7 +95,7 @@ describe('benchmark measurement', () => {
       ...FAKE_TARGET.cluster,
       members: [{ id: 'n1', address: 'a:1', connected: true }],
       admin() {
-        // The second look, of two questions each, is the one with which the time that counts begins.
+        // Each sample makes two admin requests, and the second sample starts the measured interval.
         if (++adminRequests === 4) workload.runAfterCalls(100, () => interruption.abort());
         return Promise.reject(new ConcordError('UNREACHABLE'));
       },

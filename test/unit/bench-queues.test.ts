@@ -1,15 +1,15 @@
-/** The queues of `concord bench`: who gets what, and that nothing is missing in any of them. */
+/** Tests the queues of `concord bench`: how messages are distributed, and the check for lost messages. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { BenchQueues } from '../../tui/bench/bench-queues.js';
 
-/** Queues in memory, and as many clients of them as a test wants. */
+/** In-memory queues that any number of fake clients share. */
 class FakeQueues {
   readonly queues = new Map<string, unknown[]>();
-  /** Enqueues into it are refused. */
+  /** Name of the queue that rejects enqueues, or '' for none. */
   fullQueueName = '';
-  /** By client. */
+  /** Number of enqueue calls, by client index. */
   readonly enqueued: number[] = [];
 
   messagesOf(name: string): unknown[] {
@@ -79,7 +79,7 @@ describe('benchmark queues', () => {
     const queues = new BenchQueues(fake.createClients(2), 3, 10);
     await queues.fill(30);
     await queues.check();
-    // What is too much elsewhere does not make up for it.
+    // An extra message in another queue does not compensate for the lost message.
     fake.messagesOf('q0').push('twice');
     fake.messagesOf('q1').shift();
     const error = await queues.check().catch((caught) => caught);

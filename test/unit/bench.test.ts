@@ -1,4 +1,4 @@
-/** The parts of `concord bench` that make load: latencies in buckets, the pipeline of calls, and what the options allow. */
+/** Tests the load generator of `concord bench`: the latency histogram, the call pipeline and option validation. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ConcordError } from '../../protocol/errors.js';
@@ -48,7 +48,7 @@ describe('the latency histogram', () => {
   });
 });
 
-/** Calls that end when the test says so, and how many were under way at most. */
+/** Fake calls that the test completes manually. Tracks the maximum number in flight. */
 class ManualCalls {
   readonly inFlight: { resolve(): void; reject(error: Error): void }[] = [];
   startedCount = 0;
@@ -61,7 +61,7 @@ class ManualCalls {
       this.maxInFlight = Math.max(this.maxInFlight, this.inFlight.length);
     });
 
-  /** Ends the oldest call. */
+  /** Completes the oldest call in flight, or rejects it with `error`. */
   async completeOldest(error?: Error): Promise<void> {
     const call = this.inFlight.shift();
     if (error === undefined) call?.resolve();

@@ -1,4 +1,7 @@
-/** Bodies of messages that clients in other languages wrote: what JavaScript can hold exactly arrives as that, the rest as its bytes. */
+/**
+ * Tests decoding message bodies from clients in other languages. A value that JavaScript can represent exactly is
+ * decoded, and any other body is returned as raw bytes.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { decodeBody, decodePlainBody } from '../../protocol/body-value.js';

@@ -1,4 +1,4 @@
-/** The guards that keep a node with an empty data directory from bootstrapping a second cluster. */
+/** Tests the guards that keep a node with an empty data directory from bootstrapping a second cluster. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

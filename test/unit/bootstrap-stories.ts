@@ -1,9 +1,12 @@
-/** Stories of first starts: three nodes that meet in any order, are stopped between any two steps, and may lose a folder. */
+/**
+ * Randomized simulation of cluster bootstrap: three nodes connect in any order, crash between any two steps, and can
+ * lose a data directory.
+ */
 import { Bootstrap, isComplete, type PeerIntroduction } from '../../node/network/bootstrap.js';
 import { type Identity, newIdentity } from '../../node/storage/identity.js';
 import type { Random } from '../../protocol/env.js';
 
-/** A message on its way. Those of a process that has died since are dropped. */
+/** A handshake message in flight. It is dropped if its sender or receiver has restarted since it was sent. */
 interface HandshakeMessage {
   readonly from: SimulatedNode;
   readonly to: SimulatedNode;
@@ -12,16 +15,16 @@ interface HandshakeMessage {
   readonly content: PeerIntroduction;
 }
 
-/** A node as far as its bootstrap goes: what is on its disk, and what its process knows. */
+/** The bootstrap state of one simulated node, on disk and in memory. */
 class SimulatedNode {
   readonly id: string;
   readonly #members: readonly string[];
   disk: Identity;
   bootstrap: Bootstrap;
-  /** Identities on their way to the disk. */
+  /** Identities whose write to disk has not completed yet. */
   pendingWrites: Identity[] = [];
   startCount = 0;
-  /** It found out that it must not go on; started again it finds out again. */
+  /** True if the node has found that it must not continue. After a restart it detects the reason again. */
   stopped = false;
 
   constructor(id: string, members: readonly string[], incarnation: string) {
@@ -39,22 +42,22 @@ class SimulatedNode {
     if (this.bootstrap.start().action === 'remember') this.pendingWrites.push(this.bootstrap.identity);
   }
 
-  /** What it says of itself to `to`. */
+  /** Builds the introduction that this node sends to the node `to`. */
   introductionFor(to: string): PeerIntroduction {
     const { cluster, incarnation, bootstrapped, members } = this.bootstrap.durableIdentity;
     return { id: this.id, cluster, incarnation, bootstrapped, recorded: members[to] ?? '' };
   }
 }
 
-/** The world of a story. `mayLose`: one of the nodes loses its folder once, at any time. */
+/** One simulated bootstrap. If `canLoseData` is set, one node can lose its data directory once, at any time. */
 export class BootstrapSimulation {
   readonly nodes: readonly SimulatedNode[];
   readonly trace: string[] = [];
-  /** Who lost its folder, or ''. */
+  /** ID of the node that lost its data directory, or ''. */
   lostNodeId = '';
   readonly #random: Random;
   readonly #inFlight: HandshakeMessage[] = [];
-  /** Incarnations of the first who was bootstrapped: those of the cluster, for ever. */
+  /** The cluster name and incarnations on the first node that bootstrapped. They must never change. */
   #cluster: { readonly name: string; readonly incarnations: Readonly<Record<string, string>> } | null = null;
   #incarnationCount = 0;
   #canLoseData: boolean;
@@ -66,12 +69,11 @@ export class BootstrapSimulation {
     for (const node of this.nodes) node.start();
   }
 
-  /** Some steps of anything that may happen. */
   runSteps(steps: number): void {
     for (let step = 0; step < steps; step++) this.#step();
   }
 
-  /** Everyone is started and everything arrives, until nothing more comes of it. */
+  /** Restarts stopped nodes, then completes all messages and writes until the state is stable. */
   heal(): void {
     for (const node of this.nodes) if (node.stopped) this.#crash(node, false);
     for (let round = 0; round < 12; round++) {
@@ -91,7 +93,7 @@ export class BootstrapSimulation {
       .map(({ id }) => id);
   }
 
-  /** Who is a member by what is on its disk. */
+  /** IDs of the nodes whose identity on disk is marked as bootstrapped. */
   get durableMemberIds(): readonly string[] {
     return this.nodes.filter(({ disk }) => disk.bootstrapped).map(({ id }) => id);
   }
@@ -101,7 +103,7 @@ export class BootstrapSimulation {
     return this.#cluster?.name ?? '';
   }
 
-  /** True while every member of the cluster has the folder with which it was bootstrapped. */
+  /** True while every member still has the data directory with which the cluster was bootstrapped. */
   get hasOriginalData(): boolean {
     const cluster = this.#cluster;
     return cluster === null || this.nodes.every(({ id, disk }) => cluster.incarnations[id] === disk.incarnation);
@@ -146,7 +148,7 @@ export class BootstrapSimulation {
     const outcome = to.bootstrap.admitPeer(content);
     this.trace.push(`${to.id} receives ${kind} from ${from.id} ${content.cluster}: ${outcome.action}`);
     if (outcome.action === 'stop') to.stopped = true;
-    // Whoever is refused as somebody else and is no member stops.
+    // A node that has not bootstrapped stops if a peer rejects it as an unknown member.
     if (
       outcome.action === 'refuse' &&
       outcome.error.code === 'UNKNOWN_MEMBER' &&
@@ -169,7 +171,7 @@ export class BootstrapSimulation {
     for (const other of this.nodes) if (other !== node) this.#introduce(node, other);
   }
 
-  /** The process dies; what was being written may be on the disk or not. */
+  /** Crashes and restarts the node. `written` decides whether its oldest pending write reached the disk. */
   #crash(node: SimulatedNode, written: boolean): void {
     const [next] = node.pendingWrites;
     if (written && next !== undefined) node.disk = next;
@@ -200,7 +202,7 @@ export class BootstrapSimulation {
     });
   }
 
-  /** @throws Error when a node is a member of another cluster than the first one was, or with another folder than it had then. */
+  /** @throws Error if the node bootstrapped with another cluster name or other incarnations than the first node did */
   #checkSingleCluster(node: SimulatedNode): void {
     const { bootstrapped, cluster, members, incarnation } = node.disk;
     if (!bootstrapped) return;

@@ -1,4 +1,7 @@
-/** The bootstrap of a cluster: who is taken in, who is refused, who must stop, and that there is only ever one cluster, whatever happens. */
+/**
+ * Tests cluster bootstrap: which peers are accepted or rejected, when a node must stop, and that only one cluster can
+ * ever form.
+ */
 import { expect } from 'chai';
 import {
   type AdmissionResult,
@@ -14,7 +17,7 @@ import { BootstrapSimulation } from './bootstrap-stories.js';
 const MEMBERS = ['n1', 'n2', 'n3'];
 const FRESH_IDENTITY = newIdentity('demo', 'n1', 'a1');
 
-/** What a peer says that has met nobody, unless told otherwise. */
+/** Builds a peer's introduction. By default the peer has not met any other node. */
 function createPeer(id: string, overrides: Partial<PeerIntroduction> = {}): PeerIntroduction {
   return { id, cluster: 'demo', incarnation: id.replace('n', 'a'), bootstrapped: false, recorded: '', ...overrides };
 }
@@ -23,7 +26,7 @@ function formatOutcome(outcome: AdmissionResult): string {
   return 'error' in outcome ? `${outcome.action} ${outcome.error.code}: ${outcome.error.message}` : outcome.action;
 }
 
-/** A node that has kept whatever it learned from these. */
+/** Creates a node that has met `peers` and persisted what it learned. */
 function bootstrapAfterMeeting(identity: Identity, ...peers: PeerIntroduction[]): Bootstrap {
   const bootstrap = new Bootstrap(identity, MEMBERS, 1);
   bootstrap.start();
@@ -32,7 +35,7 @@ function bootstrapAfterMeeting(identity: Identity, ...peers: PeerIntroduction[])
   return bootstrap;
 }
 
-/** n1 once it knows all members, and once it is a member itself. */
+/** The identity of n1 once it knows all initial members. `bootstrapped`, below, is its identity once it is a member. */
 const complete = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3')).identity;
 const createAgreeingPeer = (id: string, overrides: Partial<PeerIntroduction> = {}): PeerIntroduction =>
   createPeer(id, { cluster: complete.cluster, recorded: 'a1', ...overrides });

@@ -1,4 +1,7 @@
-/** Searches that clients control take a bounded number of steps, and return what a simple search would. */
+/**
+ * Tests that searches with client-controlled input take a bounded number of steps, and return what a naive search
+ * would.
+ */
 import { expect } from 'chai';
 import { Cron } from 'croner';
 import fc from 'fast-check';

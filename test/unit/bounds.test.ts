@@ -1,4 +1,6 @@
-/** The bounds that operations declare, and the validator that enforces them before proposal. */
+/**
+ * Tests the argument bounds that operations declare, and the validator that enforces them before a command is proposed.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { keyPrefixOf } from '../../node/services/cut.js';
@@ -20,7 +22,7 @@ const HASH = Buffer.alloc(32);
 const U32_MAX = 0xffff_ffff;
 const U53_MAX = Number.MAX_SAFE_INTEGER;
 
-/** The types inside `field` that lack a bound. */
+/** Lists the types inside a field that have no bound. */
 function findUnboundedTypes({ typeName, shape, bound }: Field<unknown>): string[] {
   switch (shape?.kind) {
     case undefined:
@@ -43,7 +45,7 @@ function findUnboundedTypes({ typeName, shape, bound }: Field<unknown>): string[
   }
 }
 
-/** Values of a field, mostly at the edges of its type and its bound, and sometimes just beyond. */
+/** Generates values for a field, mostly at the limits of its type and bound, and sometimes just beyond. */
 function arbitraryNearLimits({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
   const edges = (...limits: number[]) =>
     fc.constantFrom(1, ...[...limits, ...(bound?.kind === 'range' ? [bound.min, bound.max] : [])].flatMap(around));

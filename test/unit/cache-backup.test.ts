@@ -1,4 +1,4 @@
-/** Who keeps the writes of a node's cache in memory until the log has them. */
+/** Tests changing the backup replica, which holds a node's cache writes in memory until they are in the Raft log. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { BackupReplication } from '../../node/cache/keeping.js';

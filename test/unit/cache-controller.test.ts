@@ -1,4 +1,7 @@
-/** Promises of the cache, whatever arrives when and whoever dies: no stale read, nothing lost that was told, every request ends. */
+/**
+ * Tests the cache's guarantees under reordering and crashes: no stale read, no lost acknowledged write, and every
+ * request completes.
+ */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import type { CacheAction, ControllerSettings } from '../../protocol/client/cache/actions.js';
@@ -19,7 +22,7 @@ const SETTINGS: ControllerSettings = {
   flush_ms: 1000,
 };
 
-/** Plays all seeds; returns how often lines went from where to where, and why. */
+/** Runs every seed, and returns how often each cache line transition (from, to, cause) occurred. */
 function runAllSeeds(options: CacheSimulationOptions): Map<string, number> {
   const transitionCounts = new Map<string, number>();
   for (let seed = 1; seed <= SEEDS; seed++) {
@@ -93,7 +96,7 @@ describe('the cache controller with a single cache line', () => {
   const change = { value, expire_ms: 0, condition: null };
   const actionKinds = (actions: readonly CacheAction<string>[]) => actions.map((action) => action.kind);
 
-  /** A cache that holds `k`, in the state that the table has for it. */
+  /** Creates a controller that holds the key `k` in the given state. */
   function controllerInState(state: LineState): CacheController<string> {
     const controller = new CacheController<string>(SETTINGS);
     controller.onLeaseValid(0);
@@ -289,7 +292,7 @@ describe('the cache controller with a single cache line', () => {
           expect(first, event).to.equal('take');
           controller.onGrant('k', createGrant(to[0] === 'S' ? 'S' : 'E', 2), 0);
         }
-        // Nothing newer than the row is given away before it is safe.
+        // A modified cache line is relinquished only after its write is safe, so flush it first.
         if (does === 'give' && state === 'M') controller.onFlushed('k', 1, 8, 0, 0);
         const expectedStates = does === 'take_x' ? TRANSITIONS.E.write.to : to;
         expect(expectedStates, event).to.include(controller.stateOf('k') ?? 'I');
@@ -298,7 +301,7 @@ describe('the cache controller with a single cache line', () => {
 });
 
 describe('cache eviction', () => {
-  /** Which of these reads were hits. */
+  /** Reads the keys in order, and returns for each read whether it was a hit. */
   function readHits(keys: readonly string[], settings: Partial<ControllerSettings>): boolean[] {
     const controller = new CacheController<string>({ ...SETTINGS, ...settings });
     controller.onLeaseValid(0);

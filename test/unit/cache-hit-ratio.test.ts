@@ -1,4 +1,4 @@
-/** What a cache keeps is what an exact LRU of its size would keep, told from the trace alone. */
+/** Tests that the cache has exactly as many hits as a reference LRU of the same size on the same trace. */
 import { expect } from 'chai';
 import { CacheController } from '../../protocol/client/cache/controller.js';
 import { seededRandom } from '../simulation/time.js';
@@ -7,7 +7,7 @@ const KEY_COUNT = 1000;
 const CACHE_LINES = 100;
 const READ_COUNT = 20_000;
 
-/** Keys by Zipf's law: the second is asked for half as often as the first, the third a third as often. */
+/** Generates a trace of keys with a Zipf distribution: the nth key is read 1/n as often as the first. */
 function generateZipfTrace(seed: number): string[] {
   const random = seededRandom(seed);
   let total = 0;

@@ -1,4 +1,4 @@
-/** What a node keeps for the caches of others, and who keeps what its own cache writes. */
+/** Tests how a node acts as backup replica for other caches, and how it chooses a backup replica for its own writes. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { BackupReplication } from '../../node/cache/keeping.js';
@@ -13,13 +13,13 @@ describe('backup replication of cache writes', () => {
   let hasLease: boolean;
   let sentKinds: string[];
   let recoveries: (readonly [group: string, owner: number])[];
-  /** The last answer has arrived. */
+  /** Completes the most recent recovery request. */
   let finishRecovery: () => void;
   let replication: BackupReplication;
-  /** Members that are connected, and those that know no more than the release before. */
+  /** IDs of the connected members. `oldReleaseNodes` lists the members that run the previous release. */
   let connectedNodes: string[];
   let oldReleaseNodes: string[];
-  /** Owners of which all was to be written down, and the way to say that it was, or was refused. */
+  /** Owners whose records were to be flushed. `saveCallbacks` complete those flushes, as a success or a rejection. */
   let savedOwners: number[];
   let saveCallbacks: (() => void)[];
 

@@ -1,4 +1,4 @@
-/** What `lines` tells where nodes have more keys than fit into an answer. */
+/** Tests the `lines` command when nodes have more cached keys than fit in one response. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { parseCacheAdminRequest } from '../../node/cache/orders.js';
@@ -6,7 +6,7 @@ import { createContext, FakeCluster, runForResult } from './terminal-fakes.js';
 
 type LineRow = readonly [key: string, letter: string, version: number, backup: number];
 
-/** A node that has copies of these keys, in the order in which they came. */
+/** Creates a `lines` handler for a fake node that caches these keys, in insertion order. */
 function createLinesHandler(keys: readonly string[]) {
   const rows = keys.map((key): LineRow => [key, 'S', 1, 0]);
   return ({ argument }: { argument: Readonly<Record<string, unknown>> }) =>

@@ -1,4 +1,4 @@
-/** What a cache reads of what others send. */
+/** Tests how the cache decodes values that it receives. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { decodeBackupRecord, decodeCacheWrite, decodeGrant } from '../../protocol/client/cache/wire.js';
@@ -8,7 +8,7 @@ import { HOLD_STATE } from '../../protocol/services/cache.js';
 describe('decoding of cache values', () => {
   const value = Buffer.from('Balikpapan');
 
-  /** As a socket has read it, with much else. */
+  /** Encodes `message` as a slice of a much larger buffer, as a socket would deliver it. */
   const asSocketSlice = (message: unknown): Buffer => {
     const bytes = encode(message);
     const chunk = Buffer.allocUnsafeSlow(64 << 10);

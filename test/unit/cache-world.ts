@@ -1,6 +1,6 @@
 /**
- * Caches around one shard, played from a seed: what is sent arrives late and out of order, caches stand still, lose their sessions and die. Whoever
- * reads or writes is held against one register for each key.
+ * A seeded simulation of several caches and one shard. Messages are delayed and reordered, and caches pause, lose their
+ * sessions and crash. Every read and write is checked against one register per key.
  */
 import { expect } from 'chai';
 import { type BackupRecord, BackupRecords } from '../../node/cache/backups.js';
@@ -10,27 +10,27 @@ import type { CacheWrite, LineRecord } from '../../protocol/client/cache/line.js
 import { seededRandom } from '../simulation/time.js';
 import { FakeCacheShard, type ShardMessage } from './line-directory.js';
 
-/** A read or a write under way. */
+/** A read or write in flight. */
 interface CacheRequest {
   readonly key: string;
-  /** null: it reads. */
+  /** null for a read. */
   readonly change: CacheWrite | null;
-  /** The newest version that anybody had been told of when it began. */
+  /** The highest version of the key that had been returned to any caller when the request began. */
   readonly minVersion: number;
 }
 
 type ShardCommand = Extract<CacheAction<CacheRequest>, { kind: 'take' | 'give' }>;
 
-/** A process with a cache. */
+/** A simulated process with a cache. */
 class SimulatedCache {
   readonly id: string;
   readonly clockRate: number;
   controller: CacheController<CacheRequest>;
   session: number;
   hasLease = true;
-  /** Nothing comes or goes for a while. */
+  /** While true, the process neither sends nor receives messages. */
   isPartitioned = false;
-  /** Commands on their way, in order, with when they were sent by its clock. */
+  /** Commands in flight to the shard, in order. `left_ms` is the remaining lifetime of the value when it was sent. */
   toShard: { readonly command: ShardCommand; readonly left_ms: number }[] = [];
   fromShard: ShardMessage[] = [];
   waiting = new Set<CacheRequest>();
@@ -47,16 +47,19 @@ class SimulatedCache {
 export interface CacheSimulationOptions {
   readonly caches: number;
   readonly keys: number;
-  /** Caches that die or lose their sessions. */
+  /** If true, caches can crash or lose their sessions. */
   readonly failures: boolean;
-  /** Writes are acknowledged by the memory of another cache. One failure at a time is survived: the next waits until all is well. */
+  /**
+   * If true, a backup replica acknowledges writes. It tolerates one failure at a time, so each failure waits for
+   * recovery from the last.
+   */
   readonly backups?: boolean;
-  /** Further caches get values and no copies. */
+  /** Maximum number of caches that share a key. Further caches get the value but no copy. */
   readonly sharers_max?: number;
   readonly settings?: Partial<ControllerSettings>;
 }
 
-/** On its way to a backup, or back: the version is kept. */
+/** A record in flight to a backup replica, or its acknowledgement with the stored version. */
 type BackupMessage = { readonly owner: number; readonly backup: number; readonly key: string } & (
   | { readonly record: BackupRecord }
   | { readonly kept: number }
@@ -65,21 +68,21 @@ type BackupMessage = { readonly owner: number; readonly backup: number; readonly
 export class CacheSimulation {
   readonly directory: FakeCacheShard;
   readonly caches: SimulatedCache[] = [];
-  /** What happened, for whoever looks for the reason of a failure. */
+  /** Event log for debugging a failure. */
   readonly trace: string[] = [];
   responseCount = 0;
   now_ms = 0;
   readonly #options: CacheSimulationOptions;
   readonly #random: () => number;
   readonly #keys: string[];
-  /** Sessions that have ended, and of which the shard does not know yet. */
+  /** Sessions that have ended but that the shard has not swept yet. */
   readonly #endedSessions = new Set<number>();
-  /** By key: the newest version that anybody was told, and the value of each version that was. */
+  /** The highest version returned to any caller, by key. `#values` has the value of each returned version. */
   readonly #highestVersions = new Map<string, number>();
   readonly #values = new Map<string, string>();
-  /** In no order at all. */
+  /** Messages between owners and backup replicas, delivered in random order. */
   readonly #backupMessages: BackupMessage[] = [];
-  /** Nobody counts on what is gone. */
+  /** True if no state depends on a failed cache. */
   #isRecovered = true;
   failures = 0;
   #lastSessionId = 0;
@@ -100,13 +103,15 @@ export class CacheSimulation {
     for (const cache of this.caches) cache.controller.onLeaseValid(0);
   }
 
-  /** Lets so many things happen, then heals everything and waits until all requests have ended. */
+  /** Runs `steps` random events, then stops all faults and waits until every request has completed. */
   runSteps(steps: number): void {
     for (let i = 0; i < steps; i++) this.#step();
     this.drainAndCheck();
   }
 
-  /** Nothing else is begun, and nothing fails any more: every request has to end. Then all lines come back. */
+  /**
+   * Stops new requests and faults, and asserts that every request completes and every cache line can be relinquished.
+   */
   drainAndCheck(): void {
     for (const cache of this.caches) if (!cache.hasLease) this.#renewSession(cache);
     this.#settle();
@@ -182,7 +187,7 @@ export class CacheSimulation {
     else this.#deliverShardMessage(cache);
   }
 
-  /** People change how much it holds, or have it bring a row up to date. */
+  /** Simulates an operator who flushes a key or resizes the cache. */
   #runOperatorCommand(cache: SimulatedCache, key: string): void {
     const { lines_max = 1000 } = this.#options.settings ?? {};
     this.#runAndExecute(cache, () => {
@@ -192,7 +197,7 @@ export class CacheSimulation {
     });
   }
 
-  /** What is on its way is known to be coming, and may never come. */
+  /** Announces a command in flight to the shard ahead of time. The command may never arrive. */
   #announceCommand({ session, toShard }: SimulatedCache): void {
     const command = this.#pickRandom(toShard)?.command;
     if (command?.kind === 'take') this.directory.recallEarly(session, command.key, command.mode);
@@ -206,7 +211,7 @@ export class CacheSimulation {
     return {};
   }
 
-  /** Something of what is on its way arrives. */
+  /** Delivers one message in flight between the cache and the shard. */
   #deliverShardMessage(cache: SimulatedCache): void {
     const { toShard, fromShard, controller } = cache;
     if (cache.isPartitioned) {
@@ -224,7 +229,7 @@ export class CacheSimulation {
     if (fromShard.length === 0) return;
     const index = Math.floor(this.#random() * fromShard.length);
     const event = fromShard[index] as ShardMessage;
-    // A recall is told again and again until the line is back, and may come once more after that.
+    // The shard resends a recall until the cache line is relinquished, so a duplicate can arrive later.
     if (event.kind !== 'recall' || this.#random() < 0.8) fromShard.splice(index, 1);
     const now = this.#localTime(cache);
     this.trace.push(`${cache.id} receives ${event.kind} ${event.key} ${JSON.stringify(event)}`);
@@ -252,7 +257,7 @@ export class CacheSimulation {
     return !this.#options.backups || this.#isRecovered || this.#hasRecovered();
   }
 
-  /** The rows have all that was told, and nobody counts on a session in doubt. */
+  /** Returns true if the shard has every acknowledged write and no state depends on a session without a valid lease. */
   #hasRecovered(): boolean {
     const validSessions = new Set([0, ...this.caches.filter(({ hasLease }) => hasLease).map(({ session }) => session)]);
     const rows = this.#keys.map((key) => ({ key, ...this.directory.row(key) }));
@@ -269,13 +274,13 @@ export class CacheSimulation {
     return this.#isRecovered;
   }
 
-  /** An owner looks for somebody who is up, as far as it can tell. */
+  /** Makes a random other cache the backup replica, even one that has failed undetected. */
   #chooseBackupReplica(cache: SimulatedCache): void {
     const other = this.#pickRandom(this.caches.filter((item) => item !== cache));
     this.#runAndExecute(cache, () => cache.controller.setBackupReplica(other?.session ?? 0, this.#localTime(cache)));
   }
 
-  /** Something between owners and backups arrives, or a backup answers for an owner that is gone. */
+  /** Delivers one message between an owner and a backup replica, or recovers a cache line of a lost owner. */
   #deliverBackupMessage(): void {
     const orphan = this.#pickRandom(this.directory.orphans());
     const successor = this.caches.find(({ session }) => session === orphan?.backup);
@@ -298,12 +303,12 @@ export class CacheSimulation {
       return;
     }
     const cache = this.caches.find(({ session }) => session === backup);
-    // What is meant for a former life of it finds nobody.
+    // A message for an earlier session of the backup replica has no receiver and is dropped.
     if (cache?.hasLease && cache.backups.store(owner, key, message.record))
       this.#backupMessages.push({ owner, backup, key, kept: message.record.version });
   }
 
-  /** A crash; or it stands still, and may lose its session meanwhile. */
+  /** Crashes the cache, or pauses it. A paused cache can lose its session. */
   #injectFailure(cache: SimulatedCache): void {
     const roll = this.#random();
     this.#isRecovered = false;
@@ -314,7 +319,7 @@ export class CacheSimulation {
       this.#endedSessions.add(cache.session);
       cache.controller = this.#createController();
       cache.waiting.clear();
-      // What it sent is on its way, and may arrive before the shard knows.
+      // Commands sent before the crash can still arrive before the shard learns of the crash.
       for (const command of cache.toShard) if (this.#random() < 0.5) this.#apply(cache.session, command);
       this.#restart(cache);
       return;
@@ -325,13 +330,13 @@ export class CacheSimulation {
     if (roll < 0.7) this.#endedSessions.add(cache.session);
   }
 
-  /** It sends those who wait to another cache. */
+  /** Rejects the waiting requests, so that their callers use another cache. */
   #rejectWaiters(cache: SimulatedCache): void {
     this.trace.push(`${cache.id} rejects all waiting requests`);
     for (const request of cache.controller.abandonRequests()) cache.waiting.delete(request);
   }
 
-  /** It hears whether its session lives. */
+  /** Lets the cache learn whether its session is still open, and opens a new session if it is not. */
   #renewSession(cache: SimulatedCache): void {
     if (this.#hasSessionEnded(cache.session)) {
       this.trace.push(`${cache.id} learns that its session has ended`);
@@ -377,7 +382,7 @@ export class CacheSimulation {
     this.#executeActions(cache);
   }
 
-  /** Does what the controller wants done. */
+  /** Executes the actions that the controller has queued. */
   #executeActions(cache: SimulatedCache): void {
     for (const action of cache.controller.drainActions()) {
       switch (action.kind) {
@@ -417,7 +422,10 @@ export class CacheSimulation {
     return request;
   }
 
-  /** Versions of a key only grow, nobody is told less than was told before he asked, and a version has one value for all. */
+  /**
+   * Checks a response: its version must not be older than any version returned before the request began, and each
+   * version must always have the same value.
+   */
   #checkResponse(cache: SimulatedCache, request: CacheRequest, { value, version }: LineRecord): void {
     const { key, minVersion } = request;
     const text = value === null ? 'nothing' : `${value}`;

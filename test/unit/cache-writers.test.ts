@@ -1,4 +1,4 @@
-/** What a node remembers of the writes that clients ask of its cache: enough to do none twice, and no more than it has room for. */
+/** Tests that a node applies each client cache write at most once, within its memory limits. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { type CacheWriteOutcome, type DeduplicatorLimits, WriteDeduplicator } from '../../node/cache/writers.js';

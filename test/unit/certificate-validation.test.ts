@@ -1,4 +1,7 @@
-/** A node refuses certificate files with which a handshake would fail, names the cause, and keeps what works. */
+/**
+ * Tests that a node rejects certificate files that would fail a TLS handshake, names the cause, and keeps its working
+ * certificate.
+ */
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-/** Chunks of files on the disk of a node: what was said to be durable is, whatever happens to the process, the power or the disk. */
+/** Tests the chunk store of a node: a chunk reported as durable survives crashes, power failures and disk errors. */
 import { dirname } from 'node:path';
 import { expect } from 'chai';
 import fc from 'fast-check';
@@ -16,7 +16,7 @@ const DIRECTORY = '/data/n1/files';
 
 const nameOf = (data: Buffer): string => hashToString(sha256(data));
 
-/** Bytes of their own for each number. */
+/** Creates a chunk whose content is unique to `number`. */
 function createChunk(number: number, length = 1000): { name: string; data: Buffer } {
   const data = Buffer.alloc(length, `chunk ${number}.`);
   return { name: nameOf(data), data };
@@ -33,7 +33,7 @@ class ChunkStoreFixture {
     this.store = this.#open();
   }
 
-  /** As at the start of a node, which makes durable the names that it finds in its data folder. */
+  /** Opens the store after syncing the data directory, as a node does at startup. */
   #open(): ChunkStore {
     const files = this.disk.mount();
     files.syncFolder(dirname(DIRECTORY), () => {});
@@ -41,7 +41,7 @@ class ChunkStoreFixture {
     return new ChunkStore(files, DIRECTORY, this.time);
   }
 
-  /** Begins to write; `told` hears of the end: '' or the code of an error. */
+  /** Starts writing a chunk. `onDone` receives '' on success, or the error code. */
   write(number: number, length?: number, onDone: (code: string) => void = () => {}): void {
     const { name, data } = createChunk(number, length);
     this.store.write(name, data, (error) => onDone(error === null ? '' : (error.code ?? '?')));
@@ -56,7 +56,7 @@ class ChunkStoreFixture {
     return result;
   }
 
-  /** The process ends, and with `power` the power goes too; then another one opens what is there. */
+  /** Kills the process and reopens the store. If `powerLossSeed` is given, also simulates a power failure. */
   restart(powerLossSeed?: number): void {
     if (powerLossSeed === undefined) this.disk.kill();
     else this.disk.crash({ random: xorshiftRandom(powerLossSeed) });
@@ -69,7 +69,7 @@ class ChunkStoreFixture {
   }
 }
 
-/** One file of a hundred chunks, of which those from 0 to 9 and from 20 to 29 are still needed. */
+/** Creates a store with one pack of 100 chunks, of which only chunks 0 to 9 and 20 to 29 are still needed. */
 function createMostlyRemovedPack(): ChunkStoreFixture {
   const fixture = new ChunkStoreFixture();
   fixture.time.settle();
@@ -158,7 +158,7 @@ describe('the chunk store', () => {
       fixture.time.settle();
       data = grown;
     }
-    // A name takes more than the line.
+    // Most of the space per append goes to the chunk's name, which is longer than the appended line.
     expect((usedBytes() - before) / lines).to.be.below(500);
     fixture.disk.faults.slow({ operation: 'read', path: DIRECTORY, ms: 1 });
     const start_ms = fixture.time.now();
@@ -167,7 +167,7 @@ describe('the chunk store', () => {
       read = [found?.equals(data), fixture.time.now() - start_ms];
     });
     fixture.time.pass(100);
-    // Eight at a time are read, and there are nine.
+    // The chunk has nine fragments and eight are read concurrently, so the read takes two rounds of 1 ms.
     expect(read).to.deep.equal([true, 2]);
   });
 
@@ -213,7 +213,7 @@ describe('the chunk store', () => {
 
   it('reads adjacent chunks together during compaction', () => {
     const fixture = createMostlyRemovedPack();
-    // Those from 0 to 9 and from 20 to 29 take a read each: all further ones fail.
+    // Chunks 0 to 9 and 20 to 29 need one read each. Any further read fails.
     fixture.disk.faults.fail({ operation: 'read', path: DIRECTORY, code: 'EIO', skip: 2, times: 100 });
     fixture.store.compact();
     fixture.time.settle();
@@ -241,7 +241,7 @@ describe('the chunk store', () => {
     const corruptChunk = ({ disk, store }: ChunkStoreFixture) =>
       disk.flip(`${DIRECTORY}/1`, 8 * (store.locate(createChunk(5).name)?.offset ?? 0));
     expect(unmovedChunks(corruptChunk)).to.deep.equal([5]);
-    // The reads of both rows of neighbours fail, and then that of the first chunk by itself.
+    // The combined reads of both ranges fail, and then the separate read of the first chunk fails.
     const failReads = ({ disk }: ChunkStoreFixture) =>
       disk.faults.fail({ operation: 'read', path: DIRECTORY, code: 'EIO', times: 3 });
     expect(unmovedChunks(failReads)).to.deep.equal([0]);

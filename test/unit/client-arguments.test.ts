@@ -1,4 +1,7 @@
-/** Promises to programs in plain JavaScript: wrong arguments are INVALID at once, in words that help, and nothing is sent or left behind. */
+/**
+ * Tests argument validation for plain JavaScript callers: an invalid argument fails immediately with a helpful message,
+ * sends nothing and leaks nothing.
+ */
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
@@ -12,7 +15,7 @@ describe('client argument validation', () => {
   let cluster: Cluster;
 
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
-  /** As a program without types gives it. */
+  /** Bypasses type checking, as a plain JavaScript caller would. */
   const untyped = (value: unknown) => value as never;
   const enqueued = () => fake.groups.s0.enqueued;
 

@@ -1,4 +1,7 @@
-/** Promises to a program that is busy, or stands still, past the deadline of a call: what was answered in time counts, and what was not sent yet is. */
+/**
+ * Tests an application that is blocked or paused past a call's deadline: responses that arrived in time count, and
+ * unsent requests are still sent.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
@@ -12,7 +15,7 @@ describe('a client whose event loop is blocked past the timeout', () => {
   let fake: FakeCluster;
   let cluster: Cluster;
 
-  /** The program computes for so long. */
+  /** Simulates an event loop that is blocked for `ms`. */
   async function blockEventLoop(ms: number): Promise<void> {
     env.pauseClient();
     await env.pass(ms);

@@ -1,4 +1,4 @@
-/** Writes to the cache of a node that ends before it has answered. Only that process knew whether they were done. */
+/** Tests cache writes to a node that dies before it responds. Only that process knew whether the write was applied. */
 import { expect } from 'chai';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
@@ -20,7 +20,9 @@ describe('a client cache write to a node that dies', () => {
 
   const countWritesAt = (id: string) => fake.node(id).received.filter(({ kind }) => kind === 'cache_write').length;
 
-  /** A write that n1 has received and not answered, and how long it took until it was settled. */
+  /**
+   * Starts a write that n1 receives but never responds to. Returns a function that waits for its error and duration.
+   */
   async function startUnansweredWrite() {
     for (const node of fake.nodes) node.intercept = (message) => message.kind === 'cache_write';
     const start_ms = env.scheduler.now();

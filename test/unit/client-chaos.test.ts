@@ -1,4 +1,7 @@
-/** The promise of exactly once, in order and truly told, under leaders, nodes and connections that come and go at random. */
+/**
+ * Tests exactly-once execution, ordering and truthful definite errors while leaders, nodes and connections fail at
+ * random.
+ */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
@@ -9,7 +12,7 @@ import { FakeEnv } from './fake-world.js';
 
 const COMMANDS_PER_CLIENT = 150;
 
-/** Where it happens: all nodes have everything, or only some have a replica of each shard. */
+/** The cluster layout of a run: either every node has every shard, or each shard is on only some nodes. */
 interface ClusterLayout {
   readonly nodes: number;
   readonly placement: FakePlacement;
@@ -30,7 +33,7 @@ interface EnqueueOutcome {
   readonly error: ConcordError | undefined;
 }
 
-/** Does one bad thing, or undoes it. */
+/** Injects one random fault, or reverts one. */
 function injectRandomFault(env: FakeEnv, fake: FakeCluster): void {
   const node = fake.nodes[env.randomBelow(fake.nodes.length)] as FakeNode;
   const shard = `s${env.randomBelow(fake.shards.length)}`;
@@ -70,7 +73,9 @@ function injectRandomFault(env: FakeEnv, fake: FakeCluster): void {
   }
 }
 
-/** Refuses every third command with something that a leader may say at any time. */
+/**
+ * Returns an interceptor that rejects about a third of the commands with an error that a leader can return at any time.
+ */
 function createRandomRejecter(env: FakeEnv, node: FakeNode): FakeNode['intercept'] {
   const codes = ['RETRY', 'OVERLOADED', 'STOPPING', 'DEADLINE', 'NO_SPACE', 'NO_LEADER'] as const;
   return (message, connection) => {
@@ -92,7 +97,7 @@ function heal(fake: FakeCluster): void {
     fake.elect(name, fake.nodes.findLast(({ replicaGroups }) => replicaGroups.has(name))?.id ?? '');
 }
 
-/** Enqueues into all queues in turn. */
+/** Enqueues into the queues round-robin, and records each outcome. */
 async function enqueueAll(
   env: FakeEnv,
   cluster: Cluster,
@@ -147,7 +152,7 @@ async function runProducers(seed: number, { nodes, placement, queues }: ClusterL
       expect(enqueued(), `${value} ran despite the definite error ${error.code}`).not.to.include(value);
   }
   for (const { clientId } of clusters) for (const shard of fake.shards) checkOrder(shard, clientId);
-  // Whatever was given up, the lanes go on.
+  // Every lane must still accept commands, even after calls were abandoned.
   const finalCalls = clusters.flatMap((cluster) =>
     queues.map((name) => cluster.queue(name).enqueue(`${cluster.clientId}-end ${name}`, { timeout_ms: 20_000 })),
   );
@@ -168,7 +173,9 @@ function checkOrder({ enqueued }: FakeGroup, clientId: string): void {
   expect(order, 'commands run in call order').to.deep.equal([...order].sort((a, b) => a - b));
 }
 
-/** Dequeues, most of them waiting, until `stop` is true. Returns the bodies that arrived and how many calls ended in doubt. */
+/**
+ * Runs four dequeue loops until `stop` returns true. Returns the received bodies and the number of indefinite errors.
+ */
 async function consume(
   env: FakeEnv,
   cluster: Cluster,

@@ -1,4 +1,7 @@
-/** A message is lent until it is confirmed: what `dequeue` returned is the caller's, and what it did not return is still the queue's. */
+/**
+ * Tests that a dequeued message is only reserved until the client confirms it: a message that `dequeue` did not return
+ * stays in the queue.
+ */
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
@@ -114,7 +117,7 @@ describe('client dequeue', () => {
   it('falls back to `queue.dequeue` if the cluster does not support `queue.take`', async () => {
     const { s0 } = fake.groups;
     const apply = s0.apply.bind(s0);
-    // Number 19 was given to nothing before.
+    // Simulate an older release, in which operation number 19 (`queue.take`) was unassigned.
     s0.apply = (command) => apply(command.operation === 19 ? { ...command, operation: 9999 } : command);
     expect((await env.result(cluster.queue().dequeue()))?.body).to.equal('job');
     expect(await env.result(cluster.queue().dequeue())).to.equal(undefined);

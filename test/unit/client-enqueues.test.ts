@@ -1,4 +1,4 @@
-/** Promises of enqueues that a program makes in one step: they travel together, and each is as good as one by itself. */
+/** Tests that enqueues made in the same tick are batched, and that each has the same guarantees as a single enqueue. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
@@ -21,7 +21,7 @@ describe('client batching of enqueues in the same tick', () => {
 
   const enqueue = (value: unknown) => cluster.queue().enqueue(value);
   const enqueueAll = (...values: unknown[]) => Promise.all(values.map(enqueue));
-  /** The commands that ran, without those of the library itself. */
+  /** Lists the queue commands that ran, excluding the library's internal commands. */
   const queueCommands = () => fake.groups.s0.executed.map(([name]) => name).filter((name) => name.startsWith('queue.'));
 
   it('sends one command, and returns the IDs in call order', async () => {

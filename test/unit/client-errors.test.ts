@@ -1,4 +1,4 @@
-/** Promises about ends that are no results: each call ends in time, and says truly whether the command may have run. */
+/** Tests client errors: every call ends within its timeout, and correctly reports whether the command may have run. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../protocol/client/index.js';
@@ -35,7 +35,7 @@ describe('client errors', () => {
     await env.result(enqueue(0));
     fake.elect('s0', '');
     await env.pass(100);
-    // Nobody may be asked either: then no attempt is made at all.
+    // The nodes also ignore queries for the leader, so the client makes no attempt to send the command.
     for (const node of fake.nodes) node.intercept = () => true;
     const before = env.scheduler.now();
     const waiting = errorOf(enqueue('behind', 500));
@@ -121,7 +121,7 @@ describe('client errors', () => {
   it('voids the sequence number of a timed-out command, so that later commands are not blocked', async () => {
     await connectClient();
     await env.result(enqueue(0));
-    // The leader loses what it gets and the connection with it, so nothing has run when the deadline passes.
+    // The leader drops the commands and later the connection, so nothing has run when the deadline passes.
     const leader = fake.node('n1');
     leader.intercept = (message) => message.kind === 'command';
     const abandoned = errorOf(enqueue('abandoned', 500));
@@ -182,7 +182,7 @@ describe('client errors', () => {
       if (!ran) oldLeader.intercept = (message) => message.kind === 'command';
       const call = enqueue(1);
       await env.pass(20);
-      // The new leader refuses the repeat at first: alone that would say nothing about the first attempt.
+      // The new leader rejects the first retry. That rejection does not show whether the first attempt ran.
       const leader = fake.node('n2');
       let rejectionsLeft = 1;
       leader.intercept = (message, connection) => {
@@ -220,7 +220,7 @@ describe('client errors', () => {
   });
 
   it('returns the result of a read that is aborted just as its response arrives', async () => {
-    // In the step in which it has come, before anybody could hear of it.
+    // Abort in the same tick in which the response arrives, before the caller can observe it.
     let onData = () => {};
     const network: Network = {
       ...env.network,
@@ -274,7 +274,7 @@ describe('client errors', () => {
       await env.pass(20);
       expect(await env.result(enqueue(4))).to.equal(3);
       expect(fake.groups.s0.enqueued).to.deep.equal([0, 2, 4]);
-      // The number of a command that was surely not run goes to the next one.
+      // The next command reuses the sequence number of a command that definitely did not run.
       expect(fake.groups.s0.executed.map(([name]) => name)).not.to.include('lane.void');
     });
 

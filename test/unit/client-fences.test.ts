@@ -1,4 +1,4 @@
-/** Promises about fenced calls: the fence goes along however often a call is sent, with reads too, and is never silently left out. */
+/** Tests that a fenced call sends its fence with every retry and with reads, and never drops the fence silently. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
@@ -98,7 +98,7 @@ describe('client calls with a fence', () => {
     fake.inFlightPolicy = 'lose';
     const call = errorOf(queue().enqueue('late', { fence: 'deploy:9', timeout_ms: 300 }));
     expect(await call).to.include({ code: 'TIMEOUT' });
-    // What was on its way is lost with its leader: the number is still to be closed.
+    // The proposal is lost with the old leader, so the client still has to void its sequence number.
     fake.elect('s0', 'n2');
     fake.commitsBlocked = false;
     await env.result(queue().enqueue('next'));

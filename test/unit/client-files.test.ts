@@ -1,4 +1,4 @@
-/** Promises of the files of the client library. */
+/** Tests the file API of the client library: put, append and get. */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
@@ -27,7 +27,7 @@ const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
 const sha256Hex = (data: Buffer) => sha256(data).toString('hex');
 
-/** A stream in pieces of all sizes. */
+/** Streams `data` in pieces of varying size. */
 async function* streamInPieces(data: Buffer, wait: () => Promise<void> = async () => {}): AsyncGenerator<Buffer> {
   for (let offset = 0, length = 1; offset < data.length; offset += length, length = (length * 7) % 100_003) {
     yield data.subarray(offset, offset + length);
@@ -53,7 +53,10 @@ describe('client file storage', () => {
   const put = (path: string, source: FileSource, options = {}) => env.result(cluster.files.put(path, source, options));
   const read = (path: string, options = {}) => env.result(buffer(cluster.files.get(path, options)));
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
-  /** What a promise comes to that waits for real files: virtual time must not run away from them. */
+  /**
+   * Awaits a promise that depends on real file I/O. Advances virtual time in small steps, so that timeouts do not fire
+   * first.
+   */
   const awaitRealIo = async <T>(promise: Promise<T>): Promise<T> => {
     let isSettled = false;
     const settle = () => {
@@ -92,12 +95,12 @@ describe('client file storage', () => {
     expect((await env.result(stored)).sha256).to.equal(sha256Hex(data));
     const chunks = files.chunkWrites.map(([, hash]) => hash);
     const lost = chunks.length - new Set(chunks).size;
-    // Those that n1 had not passed on.
+    // Only the chunks that n1 had not replicated are sent twice.
     expect(lost).to.be.within(1, 8);
     expect((await read('long')).equals(data)).to.equal(true);
     const before = files.chunkWrites.length;
     await put('copy', data);
-    // The index is so short that it is sent without asking.
+    // The index is small enough to be sent without first checking whether a node has it.
     expect(files.chunkWrites.length - before).to.equal(1);
   });
 
@@ -115,7 +118,7 @@ describe('client file storage', () => {
     files.rejectWith.set('n1', 'NO_SPACE');
     await put('a', pseudoRandomBytes(12 * CHUNK_BYTES));
     expect(new Set(files.chunkWrites.map(([node]) => node))).to.deep.equal(new Set(['n2']));
-    // The first chunks were on their way when it refused.
+    // The first chunks were already in flight when the node rejected the upload.
     expect(files.rejectedCount).to.be.at.most(8);
     for (const { id } of fake.nodes) files.rejectWith.set(id, 'NO_SPACE');
     expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(50_000)))).to.include({
@@ -216,7 +219,7 @@ describe('client file storage', () => {
     await env.result(cluster.files.stat('a'));
     const ended = cluster.files.put('a', { file: import.meta.filename }).catch((error) => error);
     await env.result(cluster.close());
-    // The file is a real one: no time of the fake world passes until it is found.
+    // The file is real, so no virtual time passes until it has been opened.
     expect(await ended).to.include({ code: 'CLOSED' });
     expect(files.chunkWrites).to.have.length(0);
   });
@@ -225,7 +228,7 @@ describe('client file storage', () => {
     const directory = mkdtempSync(join(tmpdir(), 'concord-pipes-'));
     const aborter = new AbortController();
     try {
-      // More than Node has threads for files.
+      // Use more pipes than Node.js has threads for file I/O.
       const pipes = Array.from({ length: 6 }, (_, i) => join(directory, `${i}`));
       execFileSync('mkfifo', pipes);
       const [written = '', ...silent] = pipes;
@@ -350,7 +353,7 @@ describe('client file storage', () => {
     const stream = new Readable({ read() {} });
     const stored = cluster.files.put('a', stream);
     stream.destroy(new Error('the tape is torn'));
-    // The cluster has not answered yet.
+    // The cluster has not responded yet, so the client is not reading the stream.
     await sleep(1);
     expect((await errorOf(stored)).message).to.equal('the tape is torn');
   });
@@ -379,7 +382,7 @@ describe('client file storage', () => {
       const lines = Array.from({ length: 30 }, (_, i) => `${i}\n`);
       await env.result(Promise.all(lines.map((line) => append(line))));
       expect(String(await read('log'))).to.equal(lines.join(''));
-      // None had to be sent again.
+      // No append had to be resent.
       expect(files.appended).to.deep.equal(lines);
     });
 
@@ -433,7 +436,7 @@ describe('client file storage', () => {
         sha256: sha256Hex(Buffer.concat([whole, pseudoRandomBytes(10, 9)])),
         size: whole.length + 10,
       });
-      // The last chunk, and the index.
+      // The two writes are the last chunk and the index.
       expect(files.chunkWrites.length - before).to.equal(2);
     });
 
@@ -533,7 +536,7 @@ describe('client file storage', () => {
   ];
   for (const [code, path, options] of failureCases)
     it(`closes the source stream if the upload fails with ${code}`, async () => {
-      // Neither ever says that it has no more: a connection behind it would stay open, and the program with it.
+      // Neither stream ever ends. If it were not closed, its connection would keep the application running.
       const stream = new Readable({ read() {} });
       expect(await errorOf(cluster.files.put(path, stream, options))).to.include({ code });
       expect(stream.destroyed).to.equal(true);
@@ -566,7 +569,7 @@ describe('client file storage', () => {
   it('fails with LOCAL_FILE if a local file exists but cannot be opened', async () => {
     const socket = join(tmpdir(), `concord-${process.pid}.socket`);
     const server = createServer().listen(socket);
-    // Nothing of it takes simulated time.
+    // The call fails without any virtual time passing.
     expect(await cluster.files.put('a', { file: socket }).catch((error) => error)).to.include({
       code: 'LOCAL_FILE',
       message: `cannot read local file ${socket}: no such device or address`,
@@ -591,7 +594,7 @@ describe('client file storage', () => {
       [pseudoRandomBytes(1), { ifVersion: -1 }, 'INVALID', 'non-negative integer'],
     ];
     for (const [source, options, code, text] of invalid) {
-      // Nothing of it takes simulated time.
+      // The call fails without any virtual time passing.
       const error = await cluster.files.put('a', source as FileSource, options).catch((item: ConcordError) => item);
       expect(error).to.include({ code });
       expect((error as ConcordError).message).to.include(text);

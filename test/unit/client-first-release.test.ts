@@ -1,4 +1,7 @@
-/** Promises about nodes of the first release: they close the connection on a question that they do not know, so they are not asked any. */
+/**
+ * Tests compatibility with nodes of the first release. They close the connection on an unknown message kind, so the
+ * client must not send one.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';

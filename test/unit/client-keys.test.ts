@@ -1,4 +1,7 @@
-/** Keys by what they begin with: from all shards, in one order, as the caches have them. */
+/**
+ * Tests listing keys by prefix: results from all shards are merged in order, and reflect writes that are still in a
+ * cache.
+ */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';
@@ -18,7 +21,7 @@ describe('client listing of keys by prefix', () => {
       Array.from({ length: SHARDS }, (_, i) => [`s${i}`, new TestReplica(createShardMachine(`s${i}`))]),
     );
     const lanes = new Map<string, number>();
-    /** Runs a command in the shard of that key. */
+    /** Runs a command on the shard that stores `key`. */
     const run = <N extends 'line.write' | 'line.take'>(
       session: number,
       name: N,

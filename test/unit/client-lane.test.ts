@@ -1,4 +1,7 @@
-/** Promises of the lane: commands run once and in order, whatever becomes of leaders and connections. */
+/**
+ * Tests lanes (a session's sequence numbers in one Raft group): commands run exactly once and in order, despite leader
+ * changes and lost connections.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConnectOptions, connect } from '../../protocol/client/index.js';
@@ -18,7 +21,7 @@ describe('client command ordering and retries', () => {
     await env.until(() => cluster.members.every((member) => member.connected));
   }
 
-  // With options, each is a command of its own.
+  // Passing options disables batching, so each enqueue is a separate command.
   const enqueue = (value: unknown) => cluster.queue().enqueue(value, {});
   const enqueueAll = (values: readonly unknown[]) => Promise.all(values.map(enqueue));
   const commandsAt = (id: string) => fake.node(id).received.filter((message: Message) => message.kind === 'command');
@@ -89,7 +92,7 @@ describe('client command ordering and retries', () => {
   it('follows the redirect from a node that is not the leader', async () => {
     await connectClient();
     await env.result(enqueue(0));
-    // n2 leads, but only n1 knows it: the client learns of it from the refusal alone.
+    // n2 is the new leader, but no status push reports it. The client learns it only from the redirect by n1.
     for (const node of fake.nodes) node.learnLeader = () => {};
     fake.elect('s0', 'n2');
     for (const id of ['n1', 'n2']) fake.node(id).view.set('s0', { term: 2, leader: 'n2' });
@@ -120,7 +123,7 @@ describe('client command ordering and retries', () => {
     fake.elect('s0', 'n3');
     await env.result(calls);
     expect(env.scheduler.now() - before).to.be.below(20);
-    // What the stopped leader finds when it wakes up does no harm.
+    // The stale commands that the old leader reads when it resumes must have no effect.
     fake.node('n1').resume();
     await env.pass(100);
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3]);
@@ -145,7 +148,8 @@ describe('client command ordering and retries', () => {
     const now = env.scheduler.now;
     let paused_ms = 0;
     Object.assign(env.scheduler, { now: () => now() + paused_ms });
-    // Almost given up when this process stands still; what the node says meanwhile is read after the timers have run.
+    // Pause the client just before the idle timeout. It reads what the node sent during the pause only after its timers
+    // have run.
     leader.stop();
     await env.pass(3500);
     paused_ms = 20_000;
@@ -259,7 +263,7 @@ describe('client command ordering and retries', () => {
       ]),
     );
     expect(commandsAt('n3')).to.have.length(before + 1);
-    // What comes behind waits for the answer, or it would meet a gap.
+    // Later commands wait for the redirect, because they would otherwise arrive with a gap in the sequence numbers.
     expect(commandsAt('n1')).to.have.length(atLeader + 3);
     expect(receipts.map(({ node }) => node)).to.deep.equal(['n1', 'n1', 'n1']);
     expect(receipts[0]?.value).to.be.an('array');

@@ -1,4 +1,7 @@
-/** More under way than one link takes at once: it waits, whichever shards and questions it is about, and the link stays up. */
+/**
+ * Tests backpressure: if more data is pending than a connection can buffer, requests for every shard wait and the
+ * connection stays open.
+ */
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -7,7 +10,7 @@ import { FakeEnv } from './fake-world.js';
 
 const BODY = Buffer.alloc(990_000);
 const SHARDS = 12;
-/** More than a connection may have waiting. */
+/** Enough messages to exceed the outgoing buffer limit of a connection. */
 const MESSAGE_COUNT = Math.ceil((1.2 * LIMITS.outgoing_bytes_max) / BODY.length);
 
 describe('client backpressure on a full connection', () => {

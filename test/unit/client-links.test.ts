@@ -1,4 +1,7 @@
-/** Promises about the ways to the nodes: the addresses that a user gave stay in use, and a link never ends at another cluster than before. */
+/**
+ * Tests the client's connections to nodes: the configured addresses stay in use, and a reconnect never reaches a
+ * different cluster.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
@@ -7,7 +10,7 @@ import { FakeCluster } from './fake-cluster.js';
 import { FakeEnv } from './fake-world.js';
 
 const BALANCER_ADDRESS = 'balancer:7100';
-/** In place of a caller's handlers: its call is never answered. */
+/** Replaces the client's socket handlers, so that its connection attempt never completes. */
 const IGNORING_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 describe('client connections to nodes', () => {
@@ -23,7 +26,7 @@ describe('client connections to nodes', () => {
   });
 
   describe('through a load balancer that is the only reachable address', () => {
-    /** Nodes that it hands connections to, in turn. */
+    /** IDs of the nodes to which the load balancer forwards connections, round-robin. */
     let backends: string[];
 
     beforeEach(async () => {

@@ -1,4 +1,4 @@
-/** Promises about the holds of one owner: acquired again, several together, made stronger and weaker. */
+/** Tests the locks of one owner: reentrant acquisition, acquiring several locks together, upgrades and downgrades. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import type { Lock } from '../../protocol/client/index.js';

@@ -1,4 +1,7 @@
-/** Promises about the loss of locks: told in time, by the clock if by nothing else, and cleared away when the session lives after all. */
+/**
+ * Tests lock loss: the client reports it in time, from its own clock if necessary, and releases lost locks if the
+ * session survives.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import {
@@ -14,7 +17,7 @@ import type { FakeLockService } from './fake-lock-service.js';
 import { FakeEnv } from './fake-world.js';
 
 const TTL_MS = 10_000;
-/** How long a holder may rely on a keepalive: TTL less the drift of clocks. */
+/** How long a holder can rely on one keepalive: the session TTL minus the allowed clock drift. */
 const LEASE_MS = (TTL_MS * 0.95) / 1.05;
 
 describe('client lock loss', () => {
@@ -28,7 +31,7 @@ describe('client lock loss', () => {
     env.result(connect({ nodes: fake.addresses, env, ttl_ms: TTL_MS, ...options }));
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   const lost = { code: 'LOCK_LOST', definite: true };
-  /** Operations about locks that ran, in order, with what they were about. */
+  /** Lists the lock operations that ran, in order, with their lock names. */
   const lockOperations = () => service.executed.map(([name, , lockName]) => `${name} ${String(lockName)}`);
 
   beforeEach(async () => {
@@ -169,7 +172,7 @@ describe('client lock loss', () => {
     let call: Promise<Lock>;
     let controller: AbortController;
 
-    /** Commands go through, keepalives do not. */
+    /** Drops keepalives but not commands, and requests a lock. Returns a function that restores keepalives. */
     const suspendSessionAndAcquire = async (timeout_ms = 60_000) => {
       controller = new AbortController();
       const { intercept } = fake.node('n1');

@@ -1,4 +1,7 @@
-/** Promises about locks with the real state machine behind the nodes: exclusion, rising tokens and no leak, whatever is lost or given up. */
+/**
+ * Tests client locks against the real state machine: mutual exclusion, increasing tokens and no leaked locks, despite
+ * faults and cancellations.
+ */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import {
@@ -17,22 +20,22 @@ const LOCK_NAMES = ['a', 'b', 'c'] as const;
 const ROUNDS = 12;
 const WORKERS = 6;
 
-/** What a request for locks may end in here. */
+/** The error codes with which a lock request is allowed to fail in this test. */
 const EXPECTED_CODES: ReadonlySet<ErrorCode> = new Set([
   ...(['WOULD_BLOCK', 'LOCK_TIMEOUT', 'DEADLOCK', 'CANCELLED', 'TIMEOUT', 'DEADLINE', 'LOCK_LOST'] as const),
   ...(['NOT_HOLDER', 'SESSION_EXPIRED', 'NO_LEADER', 'UNREACHABLE'] as const),
 ]);
 
-/** One run: clients with workers that take locks in every way, while ways and leaders are lost. */
+/** One randomized run, in which workers use locks in every way while connections and leaders fail. */
 class LockStressRun {
   readonly env: FakeEnv;
   readonly coordinationGroup: MachineGroup;
   readonly fake: FakeCluster;
   readonly clients: Cluster[] = [];
-  /** Locks that a worker relies on. */
+  /** The locks that workers currently rely on, by lock name. */
   readonly #holdersByName = new Map<string, Set<Lock>>();
   readonly #lastToken = new Map<string, number>();
-  /** Ends of requests, by code. */
+  /** Number of completed requests, by error code or 'ok'. */
   readonly outcomeCounts = new Map<string, number>();
   activeWorkers = 0;
 
@@ -52,7 +55,7 @@ class LockStressRun {
     });
   }
 
-  /** A lock has been granted: nobody else may rely on it now. */
+  /** Records a granted lock, and checks that no other worker holds it in a conflicting mode. */
   enter(lock: Lock): void {
     const holders = this.#holdersByName.get(lock.name) ?? new Set();
     this.#holdersByName.set(lock.name, holders);
@@ -70,7 +73,7 @@ class LockStressRun {
     this.#holdersByName.get(lock.name)?.delete(lock);
   }
 
-  /** Runs what may end in any of the errors that are to be expected. */
+  /** Runs `run` and counts its outcome. Rethrows any error that is not in `EXPECTED_CODES`. */
   async attempt(run: () => Promise<void>): Promise<void> {
     let outcome = 'ok';
     try {
@@ -114,7 +117,7 @@ class LockStressRun {
     }
   }
 
-  /** Gives up at a moment that nobody can foresee. */
+  /** Acquires a lock, and aborts the request at a random time. */
   async #acquireWithRandomAbort(client: Cluster, name: string): Promise<void> {
     const controller = new AbortController();
     this.env.scheduler.after(this.pick(12), () => controller.abort());
@@ -123,7 +126,7 @@ class LockStressRun {
     await lock.release();
   }
 
-  /** Takes locks one after the other, in any order, so that circles come about. */
+  /** Acquires locks one after another in random order, to provoke deadlock cycles. */
   async #acquireSeveral(context: LockContext): Promise<void> {
     const entered: Lock[] = [];
     try {
@@ -157,7 +160,7 @@ class LockStressRun {
     return { wait_ms: this.pick(4) === 0 ? 0 : this.pick(60), timeout_ms: this.pick(3) === 0 ? 20 : 3000 };
   }
 
-  /** Ways and leaders are lost, as long as anybody works. */
+  /** Repeatedly drops connections and changes the leader while any worker is running. */
   injectFaults(): void {
     if (this.activeWorkers === 0) return;
     const node = this.fake.nodes[this.pick(3)];
@@ -194,7 +197,7 @@ describe('client locks on the real state machine', () => {
       await env.result(Promise.all(workers));
       for (const node of fake.nodes) node.mute = false;
       fake.elect('c', 'n2');
-      // Well before any session could end and release by that.
+      // The locks must be gone well before a session could expire and release them.
       await env.until(() => (coordinationGroup.read('lock.list', ['*', 0, 100]) as unknown[]).length === 0, 5000);
       expect(coordinationGroup.read('lock.waits', [100])).to.deep.equal([]);
       expect(run.outcomeCounts.get('ok'), JSON.stringify([...run.outcomeCounts])).to.be.above(WORKERS * ROUNDS * 0.25);

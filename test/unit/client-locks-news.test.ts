@@ -1,4 +1,7 @@
-/** Promises about news of locks: what befalls a hold without its holder's doing reaches handle and listeners, once. */
+/**
+ * Tests lock events: a change to a hold that its holder did not cause reaches the lock handle and the listeners exactly
+ * once.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect, type Lock, type LockNews } from '../../protocol/client/index.js';
@@ -122,7 +125,7 @@ describe('client lock events', () => {
   });
 
   describe('a revoked hold whose owner has re-acquired the lock before the event arrives', () => {
-    /** Keeps news back: what was acquired in mode `before` is taken away, and acquired again in `after`. */
+    /** Acquires a lock in mode `before`, revokes it while delaying the event, and re-acquires it in mode `after`. */
     async function revokeAndReacquire(before: 's' | 'x', after: 's' | 'x') {
       const context = cluster.lockContext();
       const [first] = await env.result(context.acquire('k', { mode: before }));
@@ -184,7 +187,7 @@ describe('client lock events', () => {
     for (const send of delayedSends) send();
     expect(await call).to.include({ code: 'LOCK_LOST' });
     await env.until(() => service.held('j') === 0);
-    // Sharers have one token: it may have been granted after that end, and nobody else would ever release it.
+    // Shared holders have the same token, so the grant may be newer than the event. Only this client can release it.
     await env.until(() => service.executed.some(([name, , lockName]) => name === 'lock.release' && lockName === 'k'));
     expect(context.held.map(({ name }) => name)).to.deep.equal(['other']);
   });

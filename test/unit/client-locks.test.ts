@@ -1,4 +1,4 @@
-/** Promises about locks of the client library: who excludes whom, what becomes of requests that are given up, and how locks are released. */
+/** Tests client locks: mutual exclusion, cancelled requests, and release. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import type { Lock } from '../../protocol/client/index.js';

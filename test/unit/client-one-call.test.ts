@@ -1,4 +1,4 @@
-/** Promises about what one call leaves to the others: nothing large in memory, no wait for a node that is silent, and errors that show their caller. */
+/** Tests that a call to an unresponsive node does not block other calls, and that errors include the caller's stack. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';

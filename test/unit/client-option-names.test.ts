@@ -1,4 +1,4 @@
-/** An option that the library does not know never changes the meaning of a call silently. */
+/** Tests that an unknown option never silently changes the meaning of a call. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
@@ -7,7 +7,7 @@ import { CALL_KEYS, OptionNames } from '../../protocol/client/session/option-nam
 import { FakeCluster } from './fake-cluster.js';
 import { FakeEnv } from './fake-world.js';
 
-/** Returns the warnings about options that `run` causes, and keeps them off the terminal. */
+/** Captures and returns the process warnings that `run` emits, instead of printing them. */
 async function captureWarnings(run: () => unknown): Promise<string[]> {
   const warnings: string[] = [];
   const { emitWarning } = process;

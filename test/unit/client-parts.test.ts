@@ -1,4 +1,7 @@
-/** Promises of the small parts: alarms ring in order and on time, leaders are believed by term, pauses grow and are jittered. */
+/**
+ * Tests three client utilities: timers fire in order and on time, leaders are tracked by term, and backoff grows with
+ * jitter.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { describe, it } from 'mocha';
@@ -7,7 +10,7 @@ import { Backoff } from '../../protocol/client/links/backoff.js';
 import { LeaderTable } from '../../protocol/client/links/leaders.js';
 import { FakeEnv } from './fake-world.js';
 
-/** Counts the timers that are set from now on. */
+/** Returns a function that counts the scheduler timers set after this call. */
 function countTimers({ scheduler }: FakeEnv): () => number {
   let count = 0;
   const { after: setTimer } = scheduler;

@@ -1,4 +1,7 @@
-/** Promises about commands that wait: the outcome arrives once, whatever is lost on the way, and is then confirmed. */
+/**
+ * Tests commands that wait on the server: the outcome arrives exactly once despite lost messages, and the client then
+ * confirms it.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';

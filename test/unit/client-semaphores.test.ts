@@ -1,4 +1,4 @@
-/** Promises about semaphores of the client library: permits are given up to a limit, come back, and are lost with the session. */
+/** Tests client semaphores: permits are granted up to the limit, can be released, and are lost with the session. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { useLockClients } from './lock-clients.js';

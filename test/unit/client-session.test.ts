@@ -1,4 +1,7 @@
-/** Promises about the session: opened when needed, kept alive, suspended by its own clock, ended by the cluster alone. */
+/**
+ * Tests the client session: it is opened on demand, kept alive, suspended by the client's clock, and expired only by
+ * the cluster.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../protocol/client/index.js';
@@ -14,7 +17,7 @@ describe('the client session', () => {
     cluster = await env.result(connect({ nodes: fake.addresses, env, clientId: 'tester', ...options }));
   }
 
-  // With options, each is a command of its own.
+  // Passing options disables batching, so each enqueue is a separate command.
   const enqueue = (value: unknown) => cluster.queue().enqueue(value, {});
   const keepaliveCount = () =>
     fake.nodes.flatMap(({ received }) => received.filter(({ kind }) => kind === 'keepalive')).length;
@@ -90,13 +93,13 @@ describe('the client session', () => {
     await env.result(enqueue(1));
     await env.pass(10_000);
     expect(cluster.session.state).to.equal('open');
-    // The last keepalive that is answered is sent within the next third of a TTL.
+    // The last successful keepalive was sent within a third of the TTL of this moment.
     fake.elect('c', '');
     const leaderLost_ms = env.scheduler.now();
     await env.until(() => cluster.session.state === 'suspended');
     const lease_ms = (10_000 * 0.95) / 1.05;
     expect(env.scheduler.now() - leaderLost_ms).to.be.within(lease_ms - 10_000 / 3 - 1, lease_ms + 1);
-    // Queue commands need no session deadline.
+    // Queue commands do not need a valid session lease.
     expect(await env.result(enqueue(2))).to.equal(2);
     expect(cluster.session.state).to.equal('suspended');
     fake.elect('c', 'n2');
@@ -134,7 +137,7 @@ describe('the client session', () => {
   });
 
   describe('after it expired without the client noticing', () => {
-    /** The program computes for twice a TTL, and the cluster ends its session meanwhile. */
+    /** Blocks the event loop for twice the TTL, during which the cluster expires the session. */
     async function blockUntilExpired(): Promise<void> {
       env.pauseClient();
       await env.pass(20_000);

@@ -1,4 +1,7 @@
-/** Promises where a cluster has many shards, and no node has a replica of all: each queue is in its own, and found wherever that is. */
+/**
+ * Tests request routing in a cluster where no node has every shard: each queue maps to one shard, and the client finds
+ * it on any node.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../protocol/client/index.js';
@@ -18,13 +21,13 @@ describe('client shard routing', () => {
     await env.until(() => cluster.members.every((member) => member.connected));
   }
 
-  // With options, each is a command of its own.
+  // Passing options disables batching, so each enqueue is a separate command.
   const enqueueAll = (queue: string, values: readonly number[]) =>
     env.result(Promise.all(values.map((value) => cluster.queue(queue).enqueue(value, {}))));
   const receivedCounts = (kind: 'command' | 'read') =>
     fake.nodes.map((node) => node.received.filter((message) => message.kind === kind).length);
   const total = (counts: readonly number[]) => counts.reduce((sum, count) => sum + count, 0);
-  /** A queue that the first node, which is asked first, has no replica of. */
+  /** Returns a queue whose shard has no replica on n1, the node that the client contacts first. */
   const findRemoteQueue = () =>
     QUEUE_NAMES.find((name) => !fake.node('n1').replicaGroups.has(cluster.groupOf(name))) ?? '';
   const shardOf = (queue: string) => fake.group(cluster.groupOf(queue));
@@ -181,7 +184,7 @@ describe('client shard routing', () => {
     await connectClient();
     const queue = findRemoteQueue();
     await env.result(cluster.close());
-    // Nobody tells of the others but n1, when it is asked for what it has not.
+    // Each node reports only itself as a member, so the client learns of others only from redirects by n1.
     for (const node of fake.nodes) node.reportedMembers = [node.id];
     cluster = await env.result(connect({ nodes: [fake.node('n1').address], env }));
     expect(await env.result(cluster.queue(queue).size())).to.equal(0);

@@ -1,4 +1,4 @@
-/** Promises of the rest of the surface: connecting, reads, admin words, observing, closing. */
+/** Tests the client's general API: connecting, reads, admin requests, `observe` and `close`. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import {

@@ -1,4 +1,4 @@
-/** Promises about withLock: what it runs is alone, and whatever that comes to the lock is released. */
+/** Tests `withLock`: the callback runs exclusively, and the lock is released however the callback ends. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import type { Lock } from '../../protocol/client/index.js';

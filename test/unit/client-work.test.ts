@@ -1,4 +1,4 @@
-/** Work queues by the library: messages that are acknowledged, and workers that lose none of them. */
+/** Tests job queues in the client library: message acknowledgement, and workers that never lose a message. */
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
@@ -141,7 +141,7 @@ describe('client job queues', () => {
   });
 
   describe('workers', () => {
-    /** Works until `count` messages were settled, and then ends. */
+    /** Runs a worker until `count` messages have completed or failed. */
     async function runWorker(count: number, handler: (job: Job, task: Task<Job>) => unknown, concurrency = 1) {
       const controller = new AbortController();
       const failures: WorkFailure<Job>[] = [];
@@ -183,7 +183,10 @@ describe('client job queues', () => {
 
     it('sends the delivery confirmation before it calls a handler, which may block the event loop', async () => {
       await produce('a');
-      /** Numbers that confirmations name which have come to the leader, whatever became of them. */
+      /**
+       * Lists the sequence numbers in every `lane.confirm` command that reached the leader, whether or not it was
+       * applied.
+       */
       const confirmed = () =>
         fake.node('n1').received.flatMap((message) => {
           const { operation, body } = message.kind === 'command' ? decodeEnvelope(message.envelope) : NO_COMMAND;
@@ -201,7 +204,7 @@ describe('client job queues', () => {
         await env.pass(10);
         expect(confirmed().slice(i)).to.deep.equal([names]);
         env.resumeClient();
-        // The next one finds its worker waiting, and what was waited for is confirmed by name.
+        // The next message arrives while the worker is waiting, so its confirmation names the sequence number.
         await env.pass(100);
         if (i === 0) await produce('b');
       }
@@ -425,7 +428,7 @@ describe('client job queues', () => {
       fake.expire(cluster.session.id);
       queueService().apply('queue.consume', 'jobs', 999, 1, encode([1, 0, 0, false]));
       await env.pass(10_000);
-      // Nobody else was given the second.
+      // The second message was not delivered to another worker, so its handler continues.
       expect(tasks.map(({ signal }) => signal.aborted)).to.deep.equal([true, false]);
       controller.abort();
       await env.result(workerDone);
@@ -492,7 +495,7 @@ describe('client job queues', () => {
       const { progress, failures } = await runWorker(2, (_, { signal, deliveries }) => {
         if (deliveries > 1) return undefined;
         fake.commitsBlocked = true;
-        // The session may end unheard of, and does.
+        // With no leader, the session can expire without the client noticing. It expires in the listener below.
         fake.elect('c', '');
         signal.addEventListener('abort', () => {
           fake.elect('c', 'n1');
@@ -513,7 +516,7 @@ describe('client job queues', () => {
       const workerDone = cluster.queue<Job>('jobs').work(
         (job) => {
           fake.commitsBlocked = true;
-          // The acknowledgement of the first is under way by then, and that of the second waits for it.
+          // After 50 ms the first acknowledgement is in flight, so the second acknowledgement waits for it.
           return job.resize === 'a' ? undefined : new Promise((resolve) => env.scheduler.after(50, () => resolve(0)));
         },
         { concurrency: 2, signal: controller.signal, drain_ms: 1000, onFailure: () => {} },

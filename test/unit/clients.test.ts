@@ -1,4 +1,7 @@
-/** A node's client connections: read no faster than they are answered, and no answer that cannot be sent ends anything else. */
+/**
+ * Tests a node's client connections: requests are read no faster than they are served, and an unsendable response fails
+ * only its own request.
+ */
 import { expect } from 'chai';
 import { type ClientConnection, ClientRegistry } from '../../node/network/clients.js';
 import { encode } from '../../protocol/codec.js';
@@ -14,7 +17,10 @@ describe('client connections on a node', () => {
   let clients: ClientRegistry;
   let client: ClientConnection;
   let clientSide: Connection;
-  /** Correlations of requests as they came in, and messages as the client got them. */
+  /**
+   * Correlation IDs of the requests that the node received, in order. `responses` has the messages that the client
+   * received.
+   */
   let requestIds: number[];
   let responses: Message[];
 
@@ -50,7 +56,7 @@ describe('client connections on a node', () => {
     env.settle();
   });
 
-  /** The client asks so many things, as chunks of a few. */
+  /** Sends `count` requests from the client, delivering them in groups of 100. */
   function sendRequests(count: number): void {
     for (let i = 0; i < count; i++) {
       clientSide.send({ kind: 'keepalive', correlation: i, session: 1 });

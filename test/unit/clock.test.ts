@@ -1,13 +1,16 @@
-/** A clock that goes on while the machine sleeps, put together from clocks of which none is enough. */
+/**
+ * Tests the clock that keeps advancing while the machine is suspended. It combines three system clocks, none of which
+ * is sufficient alone.
+ */
 import { expect } from 'chai';
 import { createMachineClock, createSuspendAwareClock } from '../../protocol/clock.js';
 
-/** A machine that Linux puts to sleep. */
+/** Simulates the clocks of a Linux machine that can be suspended. */
 class FakeMachine {
   #awake_ms = 5000;
   #slept_ms = 700;
   #wallOffset_ms = 1_750_000_000_000;
-  /** How often the slow clock was asked. */
+  /** Number of reads of the uptime clock, which is slow to read. */
   uptimeReads = 0;
   readonly now = createSuspendAwareClock({
     monotonic: () => this.#awake_ms,

@@ -1,4 +1,4 @@
-/** What time it is, by clocks of which some are wrong. */
+/** Tests how members agree on the wall-clock time if some of their clocks are wrong. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { MemberClocks } from '../../node/network/clocks.js';
@@ -69,7 +69,7 @@ describe('the wall-clock time agreed by a majority', () => {
 
 describe('tracking of member clocks', () => {
   let now: number;
-  /** How much the clock of this machine was set. */
+  /** Offset that was applied to this machine's wall clock, in ms. */
   let wallOffset: number;
   let queries: [string, number][];
   let moved: number;

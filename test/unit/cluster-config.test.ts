@@ -1,4 +1,4 @@
-/** The configuration of a local cluster: what is read from it, and how a mistake is told. */
+/** Tests parsing the configuration of a local cluster, and how errors are reported. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ nodes:
   n2: '[::1]:7102'
 `;
 
-/** What the refusal of a text says, without the name of the file. */
+/** Returns the error message for an invalid configuration, without the file name. */
 function parseErrorOf(text: string): string {
   try {
     parseConfig(text, '/c.yaml');

@@ -1,4 +1,4 @@
-/** The map of the cluster: founded once, alike on all replicas, and sound whatever is proposed in whatever order. */
+/** Tests that the cluster map is bootstrapped once, is identical on all replicas and keeps its invariants. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {
@@ -157,7 +157,7 @@ describe('cluster map', () => {
   });
 });
 
-/** A machine that begins with the rows of another. */
+/** Creates a coordination state machine that is restored from the rows in `tables`. */
 function restoreFrom(tables: Tables): CoordinationMachine {
   const coordination = createCoordinationMachine();
   loadRows(rowsOf(tables), coordination.machine);

@@ -1,4 +1,4 @@
-/** Members of the cluster: they come and go, and a name stays with its data for ever. */
+/** Tests how nodes join and leave the cluster map, and that a node ID stays bound to its incarnation permanently. */
 import { expect } from 'chai';
 import { encodeRemovalEntry } from '../../node/services/entry.js';
 import { encode } from '../../protocol/codec.js';
@@ -13,7 +13,7 @@ describe('cluster membership', () => {
     c = new ClusterMapFixture().bootstrap(4);
   });
 
-  /** Has a node leave for good. */
+  /** Removes the nodes from the cluster: marks them as leaving, then as removed. */
   const remove = (...ids: string[]): void => {
     for (const id of ids) c.leave(id);
     c.completeRemoval(...ids);
@@ -181,7 +181,7 @@ describe('cluster membership', () => {
     expect(list.form === 'result' ? list.bytes.length : 0).to.be.within(500_000, LIMITS.frame_bytes_max - 100);
   });
 
-  /** Moves that have every shard leave n3 where that is not so yet. */
+  /** Returns placement changes that move every shard that is still on n3 to n1 and n2. */
   function movesOffN3() {
     const shardsOnN3 = [...c.map.placements()].filter(({ replicas }) => replicas.includes('n3'));
     return shardsOnN3.map(({ group, epoch }) => [group, epoch, ['n1', 'n2'], ''] as const);

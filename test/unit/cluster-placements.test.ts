@@ -1,4 +1,4 @@
-/** Where shards shall be: proposals change it only as long as they rest on what is so. */
+/** Tests shard placement in the cluster map: a proposed change applies only if it is based on the current epoch. */
 import { expect } from 'chai';
 import { encodeSettledEntry } from '../../node/services/entry.js';
 import { ClusterMapFixture } from './map-words.js';

@@ -1,4 +1,4 @@
-/** What the screen makes of the news of a cluster: who leads, who is there, and what is stale. */
+/** Tests the cluster state that the TUI derives from status events: leaders, reachable nodes and stale values. */
 import { expect } from 'chai';
 import type { Observation } from '../../protocol/client/types.js';
 import { selectGroup } from '../../tui/session/groups.js';

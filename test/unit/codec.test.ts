@@ -1,4 +1,6 @@
-/** The codec: what goes in comes out, what cannot is refused on the way in, and no result is touched by a later call. */
+/**
+ * Tests the MessagePack codec: values round-trip, unsupported values are rejected, and results are never overwritten.
+ */
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import fc from 'fast-check';

@@ -1,4 +1,6 @@
-/** The way of a command into a log: refused at once where it cannot run, parked until its session is known here, in order, in time. */
+/**
+ * Tests how a node proposes client commands: immediate rejections, parking until the session is known, and deadlines.
+ */
 import { expect } from 'chai';
 import type { Replica } from '../../node/replicas/replica.js';
 import { CommandHandler } from '../../node/requests/commands.js';
@@ -19,7 +21,7 @@ describe('command submission', () => {
   let isDiskFull: boolean;
   let correlation: number;
 
-  // n1 leads s0, n2 leads c, as soon as there is more than one.
+  // n1 leads shard s0. Group `c` is led by n2, or by n1 in a single-node cluster.
   function startCluster(ids: readonly string[]): void {
     env = new GroupsFixture(ids);
     env.makeLeader('n1', 's0');
@@ -44,7 +46,7 @@ describe('command submission', () => {
     startCluster(['n1', 'n2', 'n3']);
   });
 
-  /** Sends a command to n1; returns its correlation. */
+  /** Sends a command to n1 and returns its correlation ID. */
   function send<N extends OperationName>(
     session: number,
     lane: number,
@@ -67,7 +69,7 @@ describe('command submission', () => {
   const enqueue = (session: number, lane: number, options: { group?: string; deadline_ms?: number } = {}) =>
     send(session, lane, 'queue.enqueue', [BODY], options);
 
-  /** A session that n1 does not know of: its replica of `c` hears nothing until `catchUp`. */
+  /** Opens a session that n1 does not know, because n1's replica of `c` is partitioned until `catchUp`. */
   function openUnknownSession(): number {
     env.unreachable.add('n1/c');
     return env.openSession('n2');
@@ -172,7 +174,7 @@ describe('command submission', () => {
       });
       catchUp();
       expect(sent.map(responseTo)).to.deep.equal([1, 2]);
-      // A command that comes at once would wait a moment for the second one.
+      // Without this pause, the next command would be delayed briefly to be batched with another.
       env.advance(10);
       const taken = [3, 4].map((lane) => responseTo(send(session, lane, 'queue.dequeue', [0])));
       expect(taken).to.deep.equal([

@@ -18,7 +18,7 @@ describe('V8 code cache for bundles', () => {
     return path;
   };
 
-  // What a program leaves here is no leak.
+  // Defines the global in advance, so that Mocha does not report it as a leak.
   before(() => Object.defineProperty(global, 'output', { writable: true, configurable: true }));
 
   after(() => {
@@ -42,7 +42,7 @@ describe('V8 code cache for bundles', () => {
     first.keep();
     expect(compile(path).taken).to.equal(true);
 
-    // As long as the first one.
+    // The new source has the same length as the old source.
     writeBundle('b.js', '(function () { globalThis.output = 2; })');
     const changed = compile(path);
     expect(changed.taken).to.equal(false);

@@ -1,4 +1,4 @@
-/** The end of a connection: told once to both sides, with its reason, whenever and by whomever it is brought about. */
+/** Tests closing a connection: each side is notified once, with the reason, whichever side closes and whenever. */
 import { expect } from 'chai';
 import { accept, dial } from '../../protocol/connection.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';

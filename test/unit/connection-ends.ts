@@ -1,4 +1,4 @@
-/** Two ends of a connection for its tests: a listener, owners that write down what they are told, and programs that send any bytes. */
+/** Fixture for connection tests: a listener, handlers that record events, and raw clients that can send any bytes. */
 import { encode } from '../../protocol/codec.js';
 import { accept, type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../protocol/connection.js';
 import type { Env, Socket } from '../../protocol/env.js';
@@ -10,12 +10,12 @@ import { decodeMessage } from '../../protocol/wire.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
 
-/** A message of a client, of a node, and of a peer. */
+/** Sample messages: `keepalive` is sent by a client, `answer` by a node, and `vote` by a peer. */
 export const keepalive: Message = { kind: 'keepalive', correlation: 7, session: 42 };
 export const answer: Message = { kind: 'answer', correlation: 7, value: true };
 export const vote: Message = { kind: 'timeout_now', group: 's0', term: 3 };
 
-/** An owner that writes down what its connection tells. */
+/** Connection handlers that record every event, message and close reason. */
 export class RecordingHandlers implements ConnectionHandlers {
   readonly events: string[] = [];
   readonly messages: Message[] = [];
@@ -41,7 +41,7 @@ export class RecordingHandlers implements ConnectionHandlers {
   }
 }
 
-/** The other end as a program of whoever: it sends any bytes and takes frames apart. */
+/** A client on a raw socket, which can send arbitrary bytes and decodes the frames that it receives. */
 class RawClient {
   readonly received: Message[] = [];
   readonly chunks: Buffer[] = [];
@@ -63,7 +63,7 @@ class RawClient {
     });
   }
 
-  /** Sends arrays or messages, each as a frame, all in one write. */
+  /** Sends each array or message as a frame, all in one socket write. */
   send(...values: (Message | readonly unknown[])[]): void {
     const writer = new FrameWriter();
     for (const value of values) writer.add(encode('kind' in value ? messageToArray(value) : value));
@@ -71,19 +71,19 @@ class RawClient {
     if (bytes !== null) this.socket.write(bytes);
   }
 
-  /** The code with which it was refused. */
+  /** The error code, if the last received message was a rejection. */
   get rejectionCode(): string | undefined {
     const last = this.received.at(-1);
     return last?.kind === 'refused' ? last.code : undefined;
   }
 }
 
-/** A node that listens at ADDRESS, and whoever comes to it. */
+/** A server that listens at `ADDRESS` on a loopback network, with methods that connect clients to it. */
 export class ConnectionFixture {
   readonly env = new Loopback();
-  /** Owner of what is accepted from now on. */
+  /** The handlers for connections that are accepted from now on. */
   server = new RecordingHandlers();
-  /** The socket that was accepted last. */
+  /** The server socket of the most recently accepted connection. */
   serverSocket: Socket | undefined;
   judge: (hello: MessageOf<'hello'>) => MessageOf<'welcome'> | ConcordError = () => welcome();
 
@@ -99,7 +99,7 @@ export class ConnectionFixture {
     this.env.settle();
   }
 
-  /** Dials as the given role and lets hello happen. */
+  /** Connects with the given role and completes the handshake. */
   connect(role: 'client' | 'peer' = 'client'): RecordingHandlers {
     const owner = new RecordingHandlers();
     owner.connection = dial(this.env, ADDRESS, hello({ role }), owner);
@@ -107,7 +107,7 @@ export class ConnectionFixture {
     return owner;
   }
 
-  /** Another program at the other end; with a role it has said hello. */
+  /** Connects a raw client. If `role` is given, the client also sends a hello. */
   connectRaw(role?: 'client' | 'peer'): RawClient {
     const end = new RawClient(this.env);
     this.env.settle();

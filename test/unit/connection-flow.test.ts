@@ -1,4 +1,4 @@
-/** What a connection is given to send: one write a turn, and backpressure without ends that wait for each other. */
+/** Tests a connection's output: one socket write per loop iteration, and backpressure that cannot deadlock. */
 import { expect } from 'chai';
 import { dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';

@@ -1,4 +1,4 @@
-/** A connection begins with a hello and its answer: in time, once, of the right version, or it is refused. */
+/** Tests the connection handshake: the hello must come first, once, in time and with a supported protocol version. */
 import { expect } from 'chai';
 import { dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';

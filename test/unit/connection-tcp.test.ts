@@ -1,4 +1,4 @@
-/** Connections over the sockets of the system: many messages, refusals and ends arrive as on the simulated network. */
+/** Tests that messages, rejections and closes work over real TCP sockets as they do on the simulated network. */
 import { expect } from 'chai';
 import { accept, dial } from '../../protocol/connection.js';
 import type { Listener } from '../../protocol/env.js';

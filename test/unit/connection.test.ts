@@ -1,4 +1,4 @@
-/** A connection: who may send what, and an end in good order whatever bytes come. */
+/** Tests which messages each role can send on a connection, and that arbitrary input closes it gracefully. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encode } from '../../protocol/codec.js';

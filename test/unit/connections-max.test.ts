@@ -1,4 +1,4 @@
-/** How many may come in, for the descriptors that a process has. */
+/** Tests the connection limits that a node derives from its file descriptor limit. */
 import { expect } from 'chai';
 import { connectionLimits } from '../../node/network/network.js';
 import { LIMITS } from '../../protocol/limits.js';

@@ -1,4 +1,4 @@
-/** What certificate, key and authorities say together, and what is wrong when they do not fit. */
+/** Tests how TLS credentials are derived from a certificate, key and CA file, and the errors if they do not match. */
 import { expect } from 'chai';
 import { parseCredentials } from '../../protocol/tls/credentials.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';

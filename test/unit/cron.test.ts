@@ -1,9 +1,9 @@
-/** The cron dialect, and daylight-saving changes. */
+/** Tests the accepted cron syntax, time zones and daylight-saving changes. */
 import { expect } from 'chai';
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import { previewCronRuns } from '../../tui/words/next-runs.js';
 
-/** A Monday. */
+/** The current time for all tests, which falls on a Monday. */
 const NOW = Date.parse('2027-01-04T20:00:00Z');
 
 describe('cron syntax', () => {

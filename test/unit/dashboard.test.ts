@@ -1,4 +1,4 @@
-/** What the dashboard shows, before it is drawn: figures by second, and the logs of all nodes as one. */
+/** Tests the dashboard's data before rendering: latencies per second, bar charts and the merged logs of all nodes. */
 import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** When a leader tells its group what time it is: so often that dates are right, and no more. */
+/** Tests when a leader logs the wall-clock time: often enough to keep the Raft group's time accurate, and no more. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeCommandEntry } from '../../node/services/entry.js';
@@ -10,9 +10,9 @@ const HOUR = 3_600_000;
 
 describe('timestamp entries proposed by a leader', () => {
   let env: GroupsFixture;
-  /** How far the clocks are ahead of what they would be, ms. */
+  /** Offset that is added to all wall clocks, in ms. */
   let clockOffset_ms: number;
-  /** None of them agree. */
+  /** If true, no majority of the wall clocks agrees on the time. */
   let clocksDisagree: boolean;
 
   beforeEach(() => {
@@ -25,14 +25,14 @@ describe('timestamp entries proposed by a leader', () => {
   });
 
   const s0 = (id = 'n1') => env.replica(id, 's0');
-  /** Proposes something; gives the entries that came of it. */
+  /** Proposes a command and returns the number of log entries that were appended. */
   const propose = (id = 'n1') => {
     const { last } = s0(id).raft.log;
     s0(id).propose(toProposal(encodeCommandEntry(commandEnvelope('s0', 1, 1, 'lane.void', []))), null);
     env.runUntilIdle();
     return s0(id).raft.log.last - last;
   };
-  /** What is a date now, of what is written down. */
+  /** The Raft group's wall-clock time as of its last applied entry. */
   const groupWallTime = (id = 'n1') => s0(id).machine.timeline.dateAt(s0(id).machine.time);
 
   it('logs the time before the first batch, and again once the clocks are 100 ms off', () => {

@@ -1,4 +1,4 @@
-/** When a leader logs the date, and what the entry contains. */
+/** Tests when a leader logs the wall-clock time, and what the timestamp entry contains. */
 import { expect } from 'chai';
 import { TimestampProposer } from '../../node/replicas/date-teller.js';
 import { decodeEntry } from '../../node/services/entry.js';

@@ -1,4 +1,4 @@
-/** The line of dates of a group: what the clocks of a majority say moves it, and it never runs backwards. */
+/** Tests a Raft group's wall-clock timeline, which follows the clocks of a majority and never runs backwards. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { WallClockTimeline } from '../../node/services/dates.js';
@@ -6,7 +6,7 @@ import { encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry
 import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 
-/** A wall clock shows this when counted time is 0. */
+/** The wall-clock time at cluster time 0. */
 const EPOCH = 1_700_000_000_000;
 const HOUR = 3_600_000;
 const YEAR = 365 * 24 * HOUR;
@@ -14,9 +14,9 @@ const YEAR = 365 * 24 * HOUR;
 describe('wall-clock timeline of a Raft group', () => {
   let timeline: WallClockTimeline;
   let index: number;
-  /** Counted time of the last entry. */
+  /** Cluster time of the last entry. */
   let lastEntryTime: number;
-  /** An entry that tells nothing of clocks. */
+  /** Applies an entry that has no timestamp. */
   const applyPlainEntry = (time: number) => {
     index++;
     lastEntryTime = time;

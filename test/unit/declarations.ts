@@ -26,7 +26,10 @@ const TOP_LEVEL_NAME = /^export (?:declare )?(?:interface|type|class|function|co
 const MEMBER_NAME = /^(?:readonly |get |static )*([\w$]+|\[[\w.]+\])[?:(< ]/;
 const RE_EXPORT = /^export (?:type )?(?:\*|\{(.*)\}) from '(.*)\.js';$/;
 
-/** All exports of a `.d.ts` file, including those that it re-exports. @throws Error for syntax that it cannot read */
+/**
+ * Returns all exports of a `.d.ts` file, including re-exports.
+ * @throws Error if the file has unsupported syntax
+ */
 export function readExports(file: string): Export[] {
   return splitBlocks(readFileSync(file, 'utf8').split('\n')).flatMap((block) => {
     const [firstLine = ''] = block.lines;

@@ -1,4 +1,6 @@
-/** Ids by which producers call their messages: what is sent again is not produced again, and what comes again and again is what was said last. */
+/**
+ * Tests deduplication IDs: a resent message is not added twice, and a recurring message follows its latest definition.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { HashIndex } from '../../node/services/queues/hash-index.js';

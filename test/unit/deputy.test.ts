@@ -1,4 +1,4 @@
-/** The deputy of a client: it keeps the session while the loop is busy, says nothing else, and nothing at all while the loop is free. */
+/** Tests the client's keepalive thread, which sends only keepalives, and only while the event loop is blocked. */
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
@@ -23,7 +23,7 @@ describe('client keepalive thread', () => {
     await env.result(cluster.close());
   });
 
-  /** What each node is sent while the client computes. */
+  /** Blocks the client's event loop for `ms`, and returns the kinds of message that each node received. */
   async function receivedWhileBlocked(ms: number): Promise<string[][]> {
     await env.pass(100);
     const before = fake.nodes.map(({ received }) => received.length);

@@ -1,4 +1,4 @@
-/** The digest of a state depends on its logical rows, and not on how they are stored or how errors are worded. */
+/** Tests that a state digest depends on the logical rows, not on how they are stored or how errors are worded. */
 import { expect } from 'chai';
 import type { TableHashes } from '../../node/services/digest.js';
 import { StateDigest } from '../../node/services/digest.js';
@@ -12,7 +12,7 @@ import { encode } from '../../protocol/codec.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { encodedValue, TestReplica } from './replica.js';
 
-/** The rows that a state store would have after each cut. */
+/** An in-memory state store that holds the rows written by each checkpoint. */
 class FakeStateStore {
   readonly tables = new Tables();
   readonly rows = new Map<string, Buffer>();
@@ -36,7 +36,7 @@ class FakeStateStore {
 }
 
 describe('state digest', () => {
-  /** Enqueues the values and takes the first two. */
+  /** Returns the store of a shard that has enqueued `values` and delivered the first two. */
   function buildStore(values: readonly number[], { checkpoints = false, visibility_ms = 1000 } = {}): FakeStateStore {
     const store = new FakeStateStore();
     const shard = new TestReplica(createShardMachine('s0', store.tables));

@@ -1,4 +1,4 @@
-/** Writes past the cache of the system: never beside a read through it, and through it wherever they cannot go directly. */
+/** Tests direct I/O: direct writes never overlap a cached read, and fall back to the page cache when necessary. */
 import {
   closeSync,
   constants,
@@ -24,7 +24,7 @@ const SECTOR = Buffer.alloc(512, 'a');
 
 describe('direct I/O file', () => {
   let calls: string[];
-  /** Ends the direct write that is under way. */
+  /** Completes the direct write that is in flight. */
   let completeDirectWrite: Callback;
   let file: DirectFile;
   const write = (data = SECTOR) => file.write(0, data, (error) => calls.push(`done ${error?.code ?? 'ok'}`));
@@ -113,16 +113,16 @@ describe('direct I/O file', () => {
   });
 });
 
-// Only Linux has direct writes, and tells how a file is open.
+// Only Linux supports `O_DIRECT` and exposes the open flags of a descriptor.
 if (process.platform === 'linux')
   describe('new log segment on a real disk', () => {
-    /** The flags of every descriptor that this process has of a file. */
+    /** Returns the open flags of each descriptor that this process has for `path`. */
     function flagsOf(path: string): number[] {
       const isOfFile = (fd: string) => {
         try {
           return readlinkSync(`/proc/self/fd/${fd}`) === path;
         } catch {
-          // The descriptor of the listing itself is closed by now.
+          // The descriptor that was used to list the directory is already closed.
           return false;
         }
       };

@@ -1,4 +1,4 @@
-/** `concord doctor`: what it says of facts, and the facts of this machine's disk. */
+/** Tests the findings of `concord doctor` for machine and cluster facts, and how it measures this machine. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -28,7 +28,7 @@ const HEALTHY_MACHINE: MachineFacts = {
   certificateExpiresAt: NOW + DAY_MS,
 };
 
-/** `severity: what` of the only finding, which has to have a mend. */
+/** Asserts that there is exactly one finding and that it has a remedy. Returns its severity and text. */
 function singleFinding(findings: readonly DoctorFinding[]): string {
   expect(findings).to.have.length(1);
   const [{ severity, what, mend } = { severity: '', what: '', mend: '' }] = findings;
@@ -118,7 +118,7 @@ describe('concord doctor', () => {
       rmSync(folder, { recursive: true });
     });
 
-    /** What is wrong with one that has these settings besides its name and its place. */
+    /** Inspects a node whose config file has the given YAML in addition to its ID, addresses and data directory. */
     const inspectNode = async (extra: string) => {
       const file = join(folder, 'node.yaml');
       const { port } = server.address() as AddressInfo;
@@ -163,7 +163,7 @@ describe('concord doctor', () => {
         groups: { c: groupState({ role: id === 'n1' ? 'leader' : 'follower', leader: 'n1', voters: members }) },
         ...extra,
       });
-    /** The members in these `states`; null: it does not answer. */
+    /** Builds a cluster status with one state per member. A null state means that the member does not respond. */
     const found = (...states: (Partial<NodeState> | null)[]): ClusterStatus => ({
       cluster: 'test',
       groups: ['c'],

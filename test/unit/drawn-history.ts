@@ -1,4 +1,4 @@
-/** Histories drawn as tables: a line a client, a bracket an operation, and the column is the time. */
+/** Parses histories from text diagrams: each row is a client, each bracket an operation, and the column is the time. */
 import { type HistoryOperation, HistoryRecorder } from '../simulation/history/history.js';
 import type { HoldInput, HoldMode, HoldOutput } from '../simulation/history/holds.js';
 import type { LockInput, LockOutput } from '../simulation/history/lock.js';
@@ -7,20 +7,20 @@ import type { QueueInput, QueueOutput } from '../simulation/history/queue-facts.
 import type { RegisterInput, RegisterOutput } from '../simulation/history/register.js';
 import type { SetInput, SetOutput } from '../simulation/history/set.js';
 
-/** How the words in a bracket are meant. */
+/** Converts the tokens in a bracket to an operation's input and output. */
 interface OperationSyntax<I, O> {
   input(tokens: readonly string[]): I;
   output(tokens: readonly string[], input: I): O;
 }
 
 /**
- * Reads a picture such as
+ * Parses a diagram such as
  *
  *     w0     [enqueue a = 1]     [enqueue b ?]
  *     r0@q2         [dequeue = 1 a]     [size !]
  *
- * After `=` comes the answer; `?` is an operation of which nothing more was heard, `!` one that was refused. Of what
- * happens in the same column, calls come first. After the client's name may come that of the object, else it is "it".
+ * The response follows `=`. `?` marks an operation with an unknown outcome, and `!` a rejected operation. Within one
+ * column, calls precede responses. The object's name can follow the client's name after `@` (default: "it").
  */
 function parseDiagram<I, O>(
   { input, output }: OperationSyntax<I, O>,
@@ -55,7 +55,7 @@ function words(text: string): string[] {
   return text.split(' ').filter((token) => token !== '');
 }
 
-/** `enqueue a = 1`, `dequeue = 1 a`, `dequeue = empty`, `size = 1`. */
+/** Parses a queue history with operations like `enqueue a = 1`, `dequeue = 1 a`, `dequeue = empty`, `size = 1`. */
 export function queueHistory(diagram: string): readonly HistoryOperation<QueueInput, QueueOutput>[] {
   return parseDiagram<QueueInput, QueueOutput>(
     {
@@ -69,7 +69,7 @@ export function queueHistory(diagram: string): readonly HistoryOperation<QueueIn
   );
 }
 
-/** `read = a`, `read = nothing`, `write a =`, `cas a b = true`. */
+/** Parses a register history with operations like `read = a`, `read = nothing`, `write a =`, `cas a b = true`. */
 export function registerHistory(diagram: string): readonly HistoryOperation<RegisterInput, RegisterOutput>[] {
   const value = (token = '') => (token === 'nothing' ? null : token);
   return parseDiagram<RegisterInput, RegisterOutput>(
@@ -87,7 +87,9 @@ export function registerHistory(diagram: string): readonly HistoryOperation<Regi
   );
 }
 
-/** `acquire = 3`, `acquire = held`, `release 3 = true`, `check 3 = false`. */
+/**
+ * Parses a lock history with operations like `acquire = 3`, `acquire = held`, `release 3 = true`, `check 3 = false`.
+ */
 export function lockHistory(diagram: string): readonly HistoryOperation<LockInput, LockOutput>[] {
   return parseDiagram<LockInput, LockOutput>(
     {
@@ -101,7 +103,9 @@ export function lockHistory(diagram: string): readonly HistoryOperation<LockInpu
   );
 }
 
-/** `add a = true`, `remove a = false`, `contains a = true`, `members = a b`. */
+/**
+ * Parses a set history with operations like `add a = true`, `remove a = false`, `contains a = true`, `members = a b`.
+ */
 export function setHistory(diagram: string): readonly HistoryOperation<SetInput, SetOutput>[] {
   return parseDiagram<SetInput, SetOutput>(
     {
@@ -113,7 +117,10 @@ export function setHistory(diagram: string): readonly HistoryOperation<SetInput,
   );
 }
 
-/** `acquire a = 3` (mode x), `acquire a s = 3`, `convert a u = 3`, `release a = true`, `end a ?`. */
+/**
+ * Parses a history of lock holds with operations like `acquire a = 3` (mode x), `acquire a s = 3`, `convert a u = 3`,
+ * `release a = true`, `end a ?`.
+ */
 export function holdHistory(diagram: string): readonly HistoryOperation<HoldInput, HoldOutput>[] {
   return parseDiagram<HoldInput, HoldOutput>(
     {
@@ -127,7 +134,7 @@ export function holdHistory(diagram: string): readonly HistoryOperation<HoldInpu
   );
 }
 
-/** `acquire a 2 = true`, `release a 2 = false`, `end a ?`. */
+/** Parses a semaphore history with operations like `acquire a 2 = true`, `release a 2 = false`, `end a ?`. */
 export function permitsHistory(diagram: string): readonly HistoryOperation<PermitsInput, PermitsOutput>[] {
   return parseDiagram<PermitsInput, PermitsOutput>(
     {

@@ -1,4 +1,4 @@
-/** The verdict of a drill: each promise is seen to be broken when what the clients were told breaks it. */
+/** Tests drill results: each guarantee is reported as violated if the responses that clients received violate it. */
 import { readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
@@ -18,7 +18,7 @@ import {
   listFailures,
 } from '../../tui/drill/report.js';
 
-/** A call that was asked for at `asked_ms` and answered 1 ms later with `number`. */
+/** A successful call that starts at `started_ms` and returns `number` 1 ms later. */
 function completedCall(
   verb: LoadOperation,
   started_ms: number,
@@ -39,7 +39,7 @@ function completedCall(
 
 const UNKNOWN = { outcome: 'unknown', code: 'TIMEOUT' } as const;
 
-/** Everything as it has to be: two messages, two holders, two values. */
+/** A history without violations: two messages, two lock holders and two written values. */
 const VALID_HISTORY: readonly LoadCall[] = [
   completedCall('produce', 0, 1),
   completedCall('produce', 10, 2),
@@ -54,7 +54,7 @@ const VALID_HISTORY: readonly LoadCall[] = [
   completedCall('read', 30, 2),
 ];
 
-/** What was found broken, by promise. */
+/** Returns the violations in `calls`, keyed by guarantee. */
 function broken(calls: readonly LoadCall[]): Record<string, readonly string[]> {
   const { promises } = checkHistory(calls, 0, 100);
   return Object.fromEntries(promises.filter((item) => !isUpheld(item)).map((item) => [item.promise, item.broken]));
@@ -181,7 +181,7 @@ describe('drill workload', () => {
       if (!isAvailable) throw new ConcordError('NO_LEADER', 'no leader');
       return value;
     };
-    // Waits for an answer that never comes, as long as its caller does.
+    // If the cluster is unavailable, the dequeue blocks until its caller aborts it.
     const dequeue = ({ signal }: CallOptions = {}) =>
       isAvailable
         ? Promise.resolve(undefined)

@@ -1,4 +1,4 @@
-/** What a keeper remembers outlives a power cut: names are made durable, not only what stands in the files. */
+/** Tests that the supervisor's files survive a power failure: directory entries are synced, not only file contents. */
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';

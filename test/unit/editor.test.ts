@@ -1,4 +1,4 @@
-/** The line editor: what each key does to a line. The bar in a text stands for the cursor. */
+/** Tests the line editor's commands, history, search and completion. In test strings, `|` marks the cursor. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {
@@ -13,7 +13,7 @@ import { LINE_EDITS, LINE_LENGTH_MAX, type LineEditName } from '../../tui/editor
 
 const type = (text: string): EditorCommand => ({ do: 'type', text });
 
-/** An editor after commands; plain words are edits, everything else is typed. */
+/** Applies commands to an editor state. A string is the name of an edit that has no arguments. */
 function applyCommands(state: EditorState, ...commands: (EditorCommand | SimpleEdit)[]): EditorState {
   return commands.reduce<EditorState>(
     (current, command) => reduceEditor(current, typeof command === 'string' ? { do: command } : command),
@@ -21,7 +21,7 @@ function applyCommands(state: EditorState, ...commands: (EditorCommand | SimpleE
   );
 }
 
-/** An editor that holds `text`, the cursor at the bar. */
+/** Creates an editor that contains `text`, with the cursor at the `|`. */
 function editorWith(text: string, history: readonly string[] = []): EditorState {
   const [before = '', after = ''] = text.split('|');
   const back = Array.from(new Intl.Segmenter().segment(after), (): SimpleEdit => 'cursor.left');

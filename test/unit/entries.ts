@@ -1,4 +1,4 @@
-/** Entries as a fuzzer makes them: well formed, with a mistake, or not entries at all. */
+/** fast-check generators for log entries: well-formed entries, corrupt entries and random bytes. */
 import fc from 'fast-check';
 import {
   ENTRY_KINDS,
@@ -70,13 +70,13 @@ const command = (group: 'c' | 's0') =>
         name,
       }),
     );
-/** The entry that opens a session. */
+/** Encodes a log entry that opens a session. */
 export const openEntry = (client: string, ttl_ms: number): Buffer =>
   encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', [client, ttl_ms]));
 const open = fc
   .tuple(fc.string({ maxLength: 5 }), fc.constantFrom(0, 1000, 10_000))
   .map(([client, ttl_ms]) => openEntry(client, ttl_ms));
-/** What clocks may say. */
+/** Generates timestamp entries with arbitrary wall-clock times. */
 export const anyTimestampEntry = fc
   .tuple(fc.constantFrom(0, 1, 1_700_000_000_000, 1_700_000_005_000, 1_800_000_000_000), fc.boolean())
   .map(([wall, set]) => encodeTimestampEntry(wall, set));
@@ -97,7 +97,7 @@ const entry = (group: 'c' | 's0') =>
     { weight: 1, arbitrary: fc.nat(9).map(encodeFencesEntry) },
     { weight: 1, arbitrary: anyTimestampEntry },
   );
-/** Entries as they should be, with a byte wrong, cut short, or not entries at all. */
+/** Generates log entries that are valid, have one wrong byte, are truncated, or are random bytes. */
 export const anyEntry = (group: 'c' | 's0') =>
   fc.oneof(
     { weight: 8, arbitrary: entry(group) },

@@ -1,17 +1,17 @@
-/** What every form of Env promises: one suite that the real one and each simulated one pass. */
+/** The conformance suite for `Env`, which the real implementation and each simulated implementation must pass. */
 import { expect } from 'chai';
 import type { Env, Listener, Socket, SocketHandlers } from '../../protocol/env.js';
 
-/** An Env with what a test needs besides. */
+/** An `Env` implementation with the hooks that the conformance suite needs. */
 export interface EnvUnderTest {
   readonly env: Env;
-  /** An address on which nothing listens, such as "127.0.0.1:0". A port 0 stands for any that is free. */
+  /** An unused address to listen on, such as "127.0.0.1:0". Port 0 means any free port. */
   readonly address: string;
-  /** Lets the world go on until the condition holds. Rejects when it never does. */
+  /** Runs the environment until `condition` is true. Rejects if it never becomes true. */
   until(condition: () => boolean): Promise<void>;
 }
 
-/** Writes down what a socket tells. */
+/** Socket handlers that record every event and all received data. */
 class SocketRecorder implements SocketHandlers {
   readonly events: string[] = [];
   readonly chunks: Buffer[] = [];
@@ -39,7 +39,7 @@ class SocketRecorder implements SocketHandlers {
   }
 }
 
-/** Both ends of a connection. */
+/** Both ends of a connection: `near` has connected, and `far` was accepted. */
 interface SocketPair {
   near: Socket;
   nearEvents: SocketRecorder;
@@ -48,7 +48,7 @@ interface SocketPair {
   listener: Listener;
 }
 
-/** Registers the suite for the Envs that `make` gives. */
+/** Registers the conformance suite for the `Env` implementation that `make` creates. */
 export function describeEnvCompliance(name: string, make: () => EnvUnderTest): void {
   describe(`Env conformance: ${name}`, () => {
     let subject: EnvUnderTest;
@@ -93,7 +93,7 @@ export function describeEnvCompliance(name: string, make: () => EnvUnderTest): v
       return { near, nearEvents, far: accepted, farEvents, listener };
     }
 
-    /** Long enough for anything that is still under way to show. */
+    /** Waits long enough for any pending event to be delivered. */
     async function settle(): Promise<void> {
       let done = false;
       env.scheduler.after(20, () => {
@@ -218,14 +218,14 @@ export function describeEnvCompliance(name: string, make: () => EnvUnderTest): v
         const piece = Buffer.alloc(1 << 20, 'x');
         let written = 0;
         let accepted = true;
-        // The operating system holds a few megabytes before anything waits here.
+        // The operating system buffers a few megabytes before the socket starts to buffer.
         while (accepted || near.buffered() < piece.length) {
           accepted = near.write(piece);
           written += piece.length;
           expect(written).to.be.below(64 << 20);
           await settle();
         }
-        // What was taken until then may have been told.
+        // Ignore drain events for the data that the operating system has accepted so far.
         nearEvents.events.length = 0;
         await settle();
         expect(near.buffered()).to.be.above(0);

@@ -1,4 +1,4 @@
-/** The envelope: written and read by hand, and byte for byte what the codec would have made of it. */
+/** Tests that the hand-written envelope encoder and decoder match the general MessagePack codec byte for byte. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import msgpack from 'msgpack-lite';
@@ -49,7 +49,7 @@ const asArray = (e: Envelope): unknown[] => [
 ];
 const fields = tuple(u32, ...Object.values(ENVELOPE_FIELDS));
 
-/** What codec and fields make of the bytes: the long way round. */
+/** The reference decoder: uses the general codec, then validates the fields. */
 function decodeSlowly(bytes: Buffer): Envelope | 'refused' {
   try {
     const [version, ...values] = fields.check(decode(bytes));
@@ -69,7 +69,7 @@ function decodeQuickly(bytes: Buffer): Envelope | 'refused' {
   }
 }
 
-/** A MessagePack item in one of the longer forms that other encoders may choose. */
+/** Encodes a value in one of the longer MessagePack formats that other encoders can choose. */
 function encodeLongFormat(value: unknown): Buffer {
   const out = Buffer.alloc(9);
   if (typeof value === 'number') {

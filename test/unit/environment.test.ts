@@ -1,4 +1,4 @@
-/** What the environment says about a terminal. */
+/** Tests how environment variables determine the terminal's capabilities. */
 import { expect } from 'chai';
 import { supportsFullScreen } from '../../tui/terminal/environment.js';
 

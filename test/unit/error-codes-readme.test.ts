@@ -1,4 +1,4 @@
-/** protocol/docs/error-codes.md matches protocol/errors.ts. UPDATE=1 writes the page. */
+/** Tests that protocol/docs/error-codes.md matches the error codes in the source. `UPDATE=1` regenerates the page. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -37,8 +37,8 @@ describe('protocol/docs/error-codes.md', () => {
 });
 
 describe('default error messages that state machines store', () => {
-  // A cached response counts towards session_bytes_max and lane_bytes_max with its message. With another length,
-  // replicas of different releases could disagree on whether a command is rejected with WINDOW_FULL.
+  // A cached response, including its message, counts towards `session_bytes_max` and `lane_bytes_max`. If the length
+  // changed, replicas of different releases could disagree on whether a command is rejected with WINDOW_FULL.
   it('have the same length in bytes as in release 0.2.0', () => {
     const lengths = [CODES.VOID, CODES.UNKNOWN_COMMAND, CODES.NOT_FOUNDED].map(({ meaning }) =>
       Buffer.byteLength(meaning),

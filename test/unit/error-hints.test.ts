@@ -1,4 +1,4 @@
-/** The library advises an application in terms of options; the CLI advises its user in terms of commands and flags. */
+/** Tests error hints: the library's hints name API options, and the CLI's hints name commands and flags. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { CODES, ConcordError, type ErrorCode } from '../../protocol/errors.js';

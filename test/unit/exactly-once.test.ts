@@ -1,17 +1,17 @@
-/** Exactly once, the whole of it: clients repeat, reorder, void and confirm as they like, and an account of all messages stays right. */
+/** Property test of exactly-once execution while clients randomly retry, reorder, cancel and confirm commands. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { encodedValue, responseOf, TestReplica } from './replica.js';
 
-/** An answer that came; `null`, of an empty queue, is one as well. */
+/** A received response. The wrapper distinguishes `null` (from an empty queue) from no response. */
 type RecordedResponse = { readonly response: unknown };
 
-/** One client's numbers: what each came to, and which of them the group may have forgotten. */
+/** Models one client's lane: the response to each sequence number, and which responses the Raft group can drop. */
 class ClientModel {
   readonly session: number;
-  /** The greatest number that took effect. */
+  /** The highest sequence number that has taken effect. */
   last = 0;
   readonly #responses = new Map<number, RecordedResponse>();
   readonly #voided = new Set<number>();
@@ -23,12 +23,12 @@ class ClientModel {
     this.session = session;
   }
 
-  /** Said with a command: answers up to `number` were received. */
+  /** Records that a command confirmed all responses up to sequence number `number`. */
   confirmUpTo(number: number): void {
     this.#watermark = Math.max(this.#watermark, Math.min(number, this.last));
   }
 
-  /** Said by `lane.confirm`: outcomes of these waits were received. */
+  /** Records that `lane.confirm` confirmed the outcomes of these waiting commands. */
   confirmOutcomes(lanes: readonly number[]): void {
     for (const lane of lanes) if (this.#waited.has(lane) && !this.isWaiting(lane)) this.#confirmed.add(lane);
   }
@@ -41,7 +41,9 @@ class ClientModel {
     return this.#responses.get(lane)?.response === 'PENDING';
   }
 
-  /** Holds what a number came to now against all that it came to before; true when it is the first news of an outcome. */
+  /**
+   * Checks a response against earlier responses to the same sequence number. Returns true for the first final outcome.
+   */
   checkResponse(lane: number, response: unknown): boolean {
     if (response === 'LANE_GAP') {
       expect(lane, 'LANE_GAP only if a sequence number was skipped').to.be.above(this.last + 1);
@@ -66,13 +68,13 @@ class ClientModel {
   }
 }
 
-/** Which messages went in, and which came out. */
+/** Tracks which messages were enqueued and which were dequeued. */
 class MessageTracker {
   readonly clients = [21, 22, 23].map((session) => new ClientModel(session));
   readonly #sent = new Set<number>();
   readonly #taken = new Set<number>();
 
-  /** Books an entry: first what time or the command settled, then the command's own answer. */
+  /** Records an applied entry: first the outcomes of waiting commands that it settled, then its own response. */
   recordEntry({ session, lane, outcome, settled }: ApplyResult): void {
     for (const item of settled) this.#recordResponse(item.session, item.lane, responseOf(item.outcome));
     if (outcome !== undefined) this.#recordResponse(session, lane, responseOf(outcome));
@@ -83,7 +85,7 @@ class MessageTracker {
     this.#taken.add(id);
   }
 
-  /** When the queue is empty, what went in is what came out. */
+  /** Asserts that the dequeued messages are exactly the enqueued messages. The queue must be empty. */
   expectAllDelivered(): void {
     expect([...this.#taken].sort((a, b) => a - b)).to.deep.equal([...this.#sent].sort((a, b) => a - b));
   }
@@ -134,7 +136,7 @@ const steps = fc.array(
   ),
   { maxLength: 200, size: 'max' },
 );
-/** What a client's numbers stand for, again and again. */
+/** The operations that a client's sequence numbers map to, repeated cyclically. */
 const script = fc.array(fc.constantFrom('enqueue', 'dequeue', 'wait'), { minLength: 1, maxLength: 7 });
 
 describe('clients that randomly retry, reorder, cancel and confirm commands', () => {
@@ -171,7 +173,7 @@ describe('clients that randomly retry, reorder, cancel and confirm commands', ()
               : s0.run(sender.session, lane, 'queue.dequeue', [kind === 'wait' ? 10 : 0], { confirmed }),
           );
         }
-        // What is left is taken out by somebody else.
+        // Another session drains the remaining messages.
         for (let lane = 1; ; lane++) {
           const response = s0.execute(99, lane, 'queue.dequeue', [0], { confirmed: lane - 1 });
           if (response === null) break;

@@ -1,4 +1,4 @@
-/** Commands of the terminal: what each asks of cluster and keeper, and the reply it comes to. */
+/** Tests CLI commands: the requests that each sends to the cluster or the supervisor, and the reply that it returns. */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

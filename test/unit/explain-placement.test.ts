@@ -1,4 +1,4 @@
-/** Why a name lives where it does: what is said is what decided. */
+/** Tests that the explanation of where a name is placed matches the actual placement decision. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { explainPlacement } from '../../node/shards/explain.js';

@@ -1,4 +1,4 @@
-/** Entries of the log in words: short, on one line, nothing in them that a terminal would obey. */
+/** Tests the text descriptions of log entries, which must be one short line without terminal control characters. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {

@@ -1,7 +1,7 @@
-/** The ConcordError that a function ends in. */
+/** Test helper that captures the `ConcordError` thrown by a function. */
 import { ConcordError } from '../../protocol/errors.js';
 
-/** Runs `task` and returns the ConcordError that it throws; anything else fails the test. */
+/** Runs `task` and returns the `ConcordError` that it throws. Any other outcome fails the test. */
 export function failureOf(task: () => unknown): ConcordError {
   try {
     task();

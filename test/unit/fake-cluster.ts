@@ -1,4 +1,6 @@
-/** Scripted nodes that speak the catalogue: leaders that come and go, with the state of the groups shared as if replicated. */
+/**
+ * A fake cluster that speaks the wire protocol. Tests control elections, and all nodes share each Raft group's state.
+ */
 import { encode } from '../../protocol/codec.js';
 import type { Connection } from '../../protocol/connection.js';
 import type { Envelope } from '../../protocol/envelope.js';
@@ -7,7 +9,7 @@ import { FakeGroup, type FakeOutcome } from './fake-group.js';
 import { FakeNode } from './fake-node.js';
 import type { FakeEnv } from './fake-world.js';
 
-/** A command that a leader has taken into its log. */
+/** A command that a leader has appended to its log but not yet committed. */
 export interface FakeProposal {
   readonly node: FakeNode;
   readonly term: number;
@@ -16,39 +18,39 @@ export interface FakeProposal {
   readonly envelope: Envelope;
 }
 
-/** Who leads a group, as a node knows it. */
+/** The term and leader of a Raft group, as known to one node. */
 export interface LeaderView {
   term: number;
   leader: string;
 }
 
-/** How shards lie on the nodes. */
+/** The number of shards and their distribution over the nodes. */
 export interface FakePlacement {
   readonly shards: number;
-  /** Nodes that have a replica of a shard: its first one is on the node of its number, the others behind that. */
+  /** Replicas per shard. Shard i is placed on the node with index i and on the nodes that follow it. */
   readonly replicas: number;
 }
 
-/** A cluster of fake nodes n1, n2, ... All groups are led by the first node that has them, at first. */
+/** A cluster of fake nodes n1, n2 and so on. Initially, each Raft group is led by the first node that has a replica. */
 export class FakeCluster {
   readonly env: FakeEnv;
   readonly nodes: FakeNode[] = [];
-  /** With the digest that tells it from others of that name. */
+  /** The cluster's name, with the digest that distinguishes it from other clusters of that name. */
   name = 'fake#1';
   readonly groups: { readonly c: FakeGroup; readonly s0: FakeGroup; readonly [name: string]: FakeGroup };
-  /** Nodes say who leads a group of which they have no replica. */
+  /** If true, nodes report the leader even of a Raft group of which they have no replica. */
   knowsAllLeaders = true;
-  /** They know how many shards there are. */
+  /** If true, nodes know the number of shards. */
   knowsShardCount = true;
-  /** Time from receipt by the leader to its answer, ms. */
+  /** Time from when the leader receives a command until it responds, in ms. */
   commit_ms = 2;
-  /** Nothing is committed while it is true. */
+  /** While true, no command is committed. */
   commitsBlocked = false;
-  /** What becomes of commands under way when their leader goes. */
+  /** Whether in-flight commands are committed ('carry') or lost when their leader loses leadership. */
   inFlightPolicy: 'carry' | 'lose' | 'random' = 'random';
   readonly proposals: FakeProposal[] = [];
 
-  /** Every node has `c`, and every shard unless `placement` says otherwise. */
+  /** Every node has a replica of `c`. By default, there is one shard, which also has a replica on every node. */
   constructor(
     env: FakeEnv,
     size = 3,
@@ -94,7 +96,10 @@ export class FakeCluster {
     return group;
   }
 
-  /** Makes `id` ('' for nobody) the leader of `name` in a new term. Stopped and mute nodes do not hear of it. */
+  /**
+   * Makes node `id` ('' for none) the leader of Raft group `name` in a new term. Stopped and mute nodes do not learn of
+   * it.
+   */
   elect(name: string, id: string): void {
     const group = this.group(name);
     group.term++;
@@ -104,20 +109,20 @@ export class FakeCluster {
     for (const node of this.nodes) if (!node.stopped) node.learnLeader(name, { term: group.term, leader: id });
   }
 
-  /** A replica of a shard goes from one node to another, and the leadership with it. */
+  /** Moves a shard's replica to another node. If `from` is the leader, leadership moves too. */
   move(name: string, from: string, to: string): void {
     this.node(from).replicaGroups.delete(name);
     this.node(to).replicaGroups.add(name);
     if (this.group(name).leader === from) this.elect(name, to);
   }
 
-  /** A leader takes a command into its log. */
+  /** Appends a command to the leader's log, to be committed after `commit_ms`. */
   propose(proposal: FakeProposal): void {
     this.proposals.push(proposal);
     this.env.externalScheduler.after(this.commit_ms, () => this.commit());
   }
 
-  /** Commits what may be committed, in order. */
+  /** Commits, in order, the proposals whose leader is still running and in its term. */
   commit(): void {
     if (this.commitsBlocked) return;
     const ready = this.proposals.filter(
@@ -130,7 +135,7 @@ export class FakeCluster {
     }
   }
 
-  /** Applies a command, unless its session has ended meanwhile. */
+  /** Applies a command, or rejects it if its session has ended since it was proposed. */
   apply(envelope: Envelope): FakeOutcome {
     const group = this.group(envelope.group);
     if (envelope.session !== 0 && !this.groups.c.sessions.has(envelope.session))
@@ -141,12 +146,15 @@ export class FakeCluster {
     return outcome;
   }
 
-  /** The cluster ends a session. */
+  /** Expires a session in all Raft groups. */
   expire(session: number): void {
     for (const group of Object.values(this.groups)) group.endSession(session);
   }
 
-  /** The leader of this proposal has gone: its successor has the entry or has not, and the client may be told that nobody knows. */
+  /**
+   * Resolves a proposal whose leader was replaced: the new leader may or may not have the entry, and the client may get
+   * an indefinite error.
+   */
   #resolveOrphanedProposal(proposal: FakeProposal): void {
     this.proposals.splice(this.proposals.indexOf(proposal), 1);
     if (this.inFlightPolicy === 'carry' || (this.inFlightPolicy === 'random' && this.env.randomBelow(2) === 0))

@@ -1,4 +1,4 @@
-/** Files in a fake cluster: rows as the state machine keeps them, and chunks on the disk of each node. */
+/** A fake file service: file versions as the state machine stores them, and the chunks on each node's disk. */
 import { createHash } from 'node:crypto';
 import { decode, encode } from '../../protocol/codec.js';
 import type { Connection } from '../../protocol/connection.js';
@@ -21,30 +21,30 @@ interface FileVersionRow {
   readonly description: ArgumentOf<'file.describe'>[1];
 }
 
-/** Gives a fake cluster files. */
+/** Adds the file service to a fake cluster. */
 export class FakeFiles {
   readonly rows = new Map<string, FileVersionRow[]>();
-  /** By node, what is on its disk. */
+  /** The chunks on each node's disk, by node ID and then by hash. */
   readonly disks = new Map<string, Map<string, Buffer>>();
-  /** Chunks that clients have sent: [node, hash], each time. */
+  /** One [node, hash] pair for every chunk write that a client has sent. */
   readonly chunkWrites: [string, string][] = [];
-  /** Chunks that clients have asked about. */
+  /** Hashes of the chunks that clients have checked with `chunks_have`. */
   readonly checkedHashes = new Set<string>();
-  /** Time until a chunk is on a disk, ms. */
+  /** Simulated duration of one disk operation, in ms. */
   disk_ms = 2;
-  /** Most chunks that clients had on their way at once. */
+  /** The highest number of concurrent chunk writes from clients. */
   writesInFlight_max = 0;
-  /** Most chunks that clients have asked for at once. */
+  /** The highest number of concurrent chunk reads from clients. */
   readsInFlight_max = 0;
   #readsInFlight = 0;
-  /** What a node answers to chunks instead. */
+  /** The error code with which a node rejects chunk writes, by node ID. */
   readonly rejectWith = new Map<string, ErrorCode>();
   rejectedCount = 0;
-  /** Nodes that keep chunks and reach no other one to pass them on. */
+  /** Nodes that store chunks but cannot reach any peer to replicate them. */
   readonly isolatedNodes = new Set<string>();
-  /** What clients have had nodes add to files. */
+  /** The data of every `file_append` request that clients have sent. */
   readonly appended: string[] = [];
-  /** So many puts come too late. */
+  /** The number of upcoming puts to reject with RESTAGE. */
   restagesLeft = 0;
   readonly #cluster: FakeCluster;
   #version = 0;
@@ -113,7 +113,7 @@ export class FakeFiles {
       }
       this.#afterDiskDelay(() => {
         this.#writesInFlight--;
-        // Its node was lost before it has passed the chunk on.
+        // The node failed before it replicated the chunk.
         if (!connection.isOpen) return;
         for (const { id } of this.#cluster.nodes) this.disk(id).set(name, bytes);
         connection.send({ kind: 'answer', correlation, value: true });
@@ -144,7 +144,7 @@ export class FakeFiles {
     connection.send({ kind: 'answer', correlation, value: [holders.map(({ id }) => id), 0] });
   }
 
-  /** From then on its nodes add to files themselves, as those of the first releases cannot. */
+  /** Makes all nodes advertise server-side appends, which the first releases do not support. */
   enableAppends(): void {
     for (const node of this.#cluster.nodes) node.features = ['life:1', 'appends:1'];
   }

@@ -1,4 +1,4 @@
-/** The replicated state of a group in a fake cluster: lanes, sessions, fences, locks and queues, as every node would apply it. */
+/** The replicated state of one Raft group in a fake cluster: lanes, sessions, fencing tokens, locks and queues. */
 import { decode, encode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { parseFence } from '../../protocol/fence.js';
@@ -6,16 +6,16 @@ import { DEFAULT_QUEUE, findOperation, OPERATIONS } from '../../protocol/operati
 import { FakeLockService } from './fake-lock-service.js';
 import { FakeWorkQueues } from './fake-work.js';
 
-/** What a command came to. */
+/** The result of a command, or 'pending' while the command waits. */
 export type FakeOutcome = { ok: boolean; result: Buffer } | 'pending';
 
 interface LaneState {
   last: number;
   confirmed: number;
   replies: Map<number, FakeOutcome>;
-  /** Of pending commands, until confirmed. */
+  /** Outcomes of commands that had to wait, by sequence number. Each is kept until the client confirms it. */
   outcomes: Map<number, FakeOutcome>;
-  /** Queue and message by the number of the command that it is lent to. */
+  /** Unconfirmed deliveries, by the sequence number of the command that received the message. */
   unconfirmedDeliveries: Map<
     number,
     { readonly queue: string; readonly id: number; readonly body: Buffer; readonly waited: boolean }
@@ -23,9 +23,9 @@ interface LaneState {
 }
 
 interface FakeQueue {
-  /** Enqueued and not dequeued. */
+  /** Messages that were enqueued and not yet dequeued. */
   readonly messages: { id: number; body: Buffer }[];
-  /** All values that ever were, by their ids from 1. */
+  /** Every value that was ever enqueued. The value with message ID n is at index n - 1. */
   readonly enqueued: unknown[];
   waiters: DequeueWaiter[];
 }
@@ -39,7 +39,6 @@ interface DequeueWaiter {
 const rejection = (code: string): FakeOutcome => ({ ok: false, result: encode([code, `${code} in the fake`, {}]) });
 const result = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
 
-/** A group. */
 export class FakeGroup {
   readonly name: string;
   term = 0;
@@ -48,13 +47,13 @@ export class FakeGroup {
   readonly lanes = new Map<number, LaneState>();
   readonly sessions = new Map<number, string>();
   readonly #queues = new Map<string, FakeQueue>();
-  /** Values in the order in which they were enqueued, whatever the queue. */
+  /** The values of all queues, in the order in which they were enqueued. */
   readonly enqueued: unknown[] = [];
-  /** [operation name, session, lane] of everything that ran, voids and confirmations too. */
+  /** [operation name, session, sequence number] of every executed command, including `lane.void` and `lane.confirm`. */
   readonly executed: [string, number, number][] = [];
-  /** Their fences, '' where there was none. */
+  /** The fence of each executed command, or '' if it had none. */
   readonly fences: string[] = [];
-  /** Greatest token seen, by lock. */
+  /** The highest fencing token seen, by lock name. */
   readonly highestTokens = new Map<string, number>();
   readonly confirmedOutcomes: number[] = [];
   readonly locks = new FakeLockService(
@@ -62,25 +61,27 @@ export class FakeGroup {
     (session, lane, outcome) => this.#settle({ session, lane }, outcome),
   );
   readonly work = new FakeWorkQueues((session, lane, outcome) => this.#settle({ session, lane }, outcome));
-  /** Runs what no other part of the fake knows; undefined for what it does not know either. */
+  /**
+   * Hook for operations that the fake does not implement. Returns undefined if it does not handle the operation either.
+   */
   run: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
-  /** How long the command that was applied last may wait, when that is pending, ms. */
+  /** The maximum wait of the most recently applied command, in ms, if that command is pending. */
   wait_ms = 0;
-  /** A pending command has its outcome. */
+  /** Called when a pending command gets its outcome. */
   settle: (session: number, lane: number, outcome: FakeOutcome) => void = () => {};
 
   constructor(name: string) {
     this.name = name;
   }
 
-  /** The queue of that name; '' is the default one. */
+  /** Returns the named queue, and creates it if necessary. '' is the default queue. */
   queue(name: string): FakeQueue {
     const queue = this.#queues.get(name || DEFAULT_QUEUE) ?? { messages: [], enqueued: [], waiters: [] };
     this.#queues.set(name || DEFAULT_QUEUE, queue);
     return queue;
   }
 
-  /** Applies a command: what a replica does when the entry is committed. */
+  /** Applies a committed command, as a replica would. */
   apply(command: Envelope): FakeOutcome {
     this.index++;
     const { session, lane: number } = command;
@@ -104,7 +105,7 @@ export class FakeGroup {
     return outcome;
   }
 
-  /** The wait of a pending command is over. */
+  /** Times out a pending command. */
   timeOut(session: number, lane: number): void {
     this.locks.timeOut(session, lane);
     const waiting = this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === lane);
@@ -112,7 +113,7 @@ export class FakeGroup {
     if (this.work.removeWaiter(session, lane)) this.#settle({ session, lane }, result([]));
   }
 
-  /** Ends a session here. */
+  /** Removes a session's state from this Raft group. */
   endSession(session: number): void {
     this.lanes.delete(session);
     this.sessions.delete(session);
@@ -121,7 +122,7 @@ export class FakeGroup {
     this.#removeWaiters((candidate) => candidate.session === session);
   }
 
-  /** Takes waiters out of their lines. */
+  /** Removes the matching waiters from all queues and returns them. */
   #removeWaiters(matches: (waiter: { session: number; lane: number }) => boolean): { session: number; lane: number }[] {
     const removed = [...this.#queues.values()].flatMap(({ waiters }) => waiters.filter(matches));
     for (const queue of this.#queues.values()) queue.waiters = queue.waiters.filter((candidate) => !matches(candidate));
@@ -189,7 +190,7 @@ export class FakeGroup {
       case 'queue.enqueue':
         return result(this.#enqueue(command.name, (decode(command.body) as [Buffer])[0]));
       case 'queue.produce': {
-        // Those who consume find them in `work`, those who dequeue here.
+        // Produced messages are stored twice: in `work` for consume, and in this group's queue for dequeue.
         const workOutcome = this.work.apply(name, command.name, command.session, command.lane, command.body);
         if (workOutcome === undefined || workOutcome === 'pending' || !workOutcome.ok)
           return workOutcome ?? rejection('UNKNOWN_COMMAND');
@@ -214,7 +215,7 @@ export class FakeGroup {
     }
   }
 
-  /** The id of the new message. */
+  /** Returns the ID of the new message. */
   #enqueue(name: string, body: Buffer): number {
     const queue = this.queue(name);
     const value = decode(body);

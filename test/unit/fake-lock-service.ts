@@ -1,4 +1,4 @@
-/** Locks and semaphores of a fake cluster: enough of them to see what the client library makes of what they answer. */
+/** The locks and semaphores of a fake cluster, with just enough behaviour to test the client library. */
 import { decode, encode } from '../../protocol/codec.js';
 import { LOCK_EVENT_KINDS, LOCK_MODES } from '../../protocol/services/locks.js';
 import type { FakeOutcome } from './fake-group.js';
@@ -15,15 +15,15 @@ interface LockRow {
   holds: FakeHold[];
 }
 
-/** A command that waits. */
+/** A pending command: a lock or semaphore request, or a long poll for lock events. */
 interface LockWaiter {
   readonly session: number;
   readonly lane: number;
-  /** What it comes to, or undefined while it has to wait. */
+  /** Tries the command and returns its outcome, or undefined if it must keep waiting. */
   readonly attempt: () => FakeOutcome | undefined;
-  /** When the wait is over. */
+  /** The outcome if the wait times out. */
   readonly timeoutOutcome: FakeOutcome;
-  /** It stands in line: nobody who comes later is served before it. */
+  /** True if the command is in the wait queue for locks and permits, so that later requests must queue after it. */
   readonly isQueued: boolean;
 }
 
@@ -35,21 +35,21 @@ const rejection = (code: string, details: object = {}): FakeOutcome => ({
   result: encode([code, `${code} in the fake`, details]),
 });
 
-/** The locks. First come, first served, over all of them. */
+/** A fake lock service with a single first-come, first-served wait queue for all locks and semaphores. */
 export class FakeLockService {
   readonly rows = new Map<string, LockRow>();
   readonly permits = new Map<string, { limit: number; held: Map<string, number> }>();
-  /** [operation, owner, lock or locks] of all that ran, in order. */
+  /** [operation, owner, locks or semaphore] of every executed command, in order. */
   readonly executed: [name: string, owner: number, target: unknown][] = [];
-  /** `birth` of each acquire. */
+  /** The `birth` argument of each `lock.acquire` command. */
   readonly births: number[] = [];
-  /** Refuses the next acquire or convert with this. */
+  /** If set, the next acquire or convert is rejected with this error. */
   rejectNextWith: { code: string; details: object } | undefined;
   readonly #settle: (session: number, lane: number, outcome: FakeOutcome) => void;
   readonly #index: () => number;
   #waiters: LockWaiter[] = [];
   readonly #eventsBySession = new Map<number, LockEventRow[]>();
-  /** The greatest number of its news, by session. */
+  /** The highest lock event sequence number, by session. */
   readonly #lastEventSequence = new Map<number, number>();
 
   constructor(index: () => number, settle: (session: number, lane: number, outcome: FakeOutcome) => void) {
@@ -57,22 +57,24 @@ export class FakeLockService {
     this.#settle = settle;
   }
 
-  /** How many wait for a lock or permits. */
+  /** The number of commands that are waiting for a lock or for permits. */
   get waiting(): number {
     return this.#waiters.filter(({ isQueued }) => isQueued).length;
   }
 
-  /** How many times anybody holds the lock. */
+  /** Returns the total hold count of a lock over all owners. */
   held(lock: string): number {
     return (this.rows.get(lock)?.holds ?? []).reduce((sum, { count }) => sum + count, 0);
   }
 
-  /** The mode in which it is held, or 0. */
+  /** Returns the strongest mode in which the lock is held, or 0 if it is free. */
   mode(lock: string): number {
     return Math.max(0, ...(this.rows.get(lock)?.holds ?? []).map(({ mode }) => mode));
   }
 
-  /** Runs a command; undefined when it is none of these. `wait_ms` above 0 is the caller's to count. */
+  /**
+   * Runs a lock or semaphore command, or returns undefined for any other. The caller must enforce a `wait_ms` above 0.
+   */
   apply(
     name: string,
     session: number,
@@ -137,20 +139,20 @@ export class FakeLockService {
     }
   }
 
-  /** A waiting command was given up; false when it does not wait here. */
+  /** Removes a waiting command. Returns false if the command was not waiting in this service. */
   abandon(session: number, lane: number): boolean {
     const before = this.#waiters.length;
     this.#waiters = this.#waiters.filter((item) => item.session !== session || item.lane !== lane);
     return this.#waiters.length < before;
   }
 
-  /** The wait of a command is over. */
+  /** Times out a waiting command. */
   timeOut(session: number, lane: number): void {
     const waiter = this.#waiters.find((item) => item.session === session && item.lane === lane);
     if (waiter !== undefined && this.abandon(session, lane)) this.#settle(session, lane, waiter.timeoutOutcome);
   }
 
-  /** A session has ended, and all that it held with it. */
+  /** Releases all locks and permits of an ended session, and removes its waiting commands. */
   endSession(session: number): void {
     this.#waiters = this.#waiters.filter((item) => item.session !== session);
     for (const row of this.rows.values()) row.holds = row.holds.filter((hold) => hold.session !== session);
@@ -159,7 +161,7 @@ export class FakeLockService {
     this.#serveWaiters();
   }
 
-  /** Takes a lock away from whoever holds it, or only tells that it is asked for. */
+  /** Sends a lock event to every holder of a lock. Every kind of event except 'asked' also takes the lock away. */
   injectEvent(kind: keyof typeof LOCK_EVENT_KINDS, lock: string, ms = 0): void {
     const row = this.rows.get(lock);
     if (row === undefined) return;
@@ -194,7 +196,9 @@ export class FakeLockService {
     return 'pending';
   }
 
-  /** Serves in order whoever can be served: `apply` has noted by then that the command is pending. */
+  /**
+   * Serves the waiters in order. Runs as a microtask, so that the Raft group has first recorded the command as pending.
+   */
   #serveWaiters(): void {
     queueMicrotask(() => {
       for (const { session, lane, attempt } of [...this.#waiters]) {

@@ -1,4 +1,4 @@
-/** One scripted node of the fake cluster: what it answers, and how it can be mistreated. */
+/** One node of the fake cluster: its responses to clients, and the faults that tests can inject into it. */
 
 import { encode } from '../../protocol/codec.js';
 import { Connection } from '../../protocol/connection.js';
@@ -9,34 +9,33 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import type { FakeCluster, LeaderView } from './fake-cluster.js';
 import type { FakeGroup, FakeOutcome } from './fake-group.js';
 
-/** A node of the fake cluster. */
 export class FakeNode {
   readonly id: string;
   readonly address: string;
   readonly cluster: FakeCluster;
   readonly connections = new Set<Connection>();
   readonly view = new Map<string, LeaderView>();
-  /** Groups of which it has a replica. */
+  /** The Raft groups of which this node has a replica. */
   readonly replicaGroups = new Set(['c']);
-  /** The members that it names, or all; and how new they are, 0 when it does not know. */
+  /** The member IDs that this node reports to clients (default: all). `map` is that list's version, or 0 if unknown. */
   reportedMembers: readonly string[] | undefined;
   map = 0;
-  /** As SIGSTOP leaves it. */
+  /** True while the node is paused, as if by SIGSTOP. */
   stopped = false;
-  /** Answers to commands are lost on the way. */
+  /** If true, responses to commands are dropped. */
   mute = false;
-  /** Looks at each message first; true when it has dealt with it. */
+  /** Hook that sees each message first. Returns true if it has handled the message. */
   intercept: (message: Message, connection: Connection) => boolean = () => false;
-  /** Refuses each hello with this code. */
+  /** If set, every hello is rejected with this error code. */
   rejectHelloWith: ErrorCode | undefined;
-  /** The full name of another cluster, whose node answers at this address instead. */
+  /** If set, the node responds as a member of another cluster that has this full name. */
   foreignCluster: string | undefined;
-  /** What it says of itself in its welcome; the first release says nothing. */
+  /** The features that the node advertises in its welcome. The first release advertises none. */
   features = ['life:1'];
-  /** Messages received, by kind. */
+  /** All messages that this node has received, in order. */
   readonly received: Message[] = [];
   readonly subscribers = new Map<Connection, number>();
-  /** The connection that last carried a command of a session, by group and session. */
+  /** The connection on which a session's last command arrived, by Raft group and session. */
   readonly #sessionConnections = new Map<string, Connection>();
   #sequence = 0;
 
@@ -72,13 +71,13 @@ export class FakeNode {
     );
   }
 
-  /** Stops as by SIGSTOP. */
+  /** Pauses the node, as SIGSTOP would. */
   stop(): void {
     this.stopped = true;
     this.cluster.env.pauseHost(this.address);
   }
 
-  /** Goes on as by SIGCONT, and soon hears what it missed. */
+  /** Resumes the node, as SIGCONT would. The node learns the current leaders 5 ms later. */
   resume(): void {
     this.stopped = false;
     this.cluster.env.resumeHost(this.address);
@@ -97,7 +96,7 @@ export class FakeNode {
     this.cluster.env.kill(this.address);
   }
 
-  /** Hears who leads, and tells its clients. */
+  /** Updates this node's view of a Raft group's leader, and notifies its clients if the view changed. */
   learnLeader(group: string, view: LeaderView): void {
     const known = this.view.get(group);
     if (known?.term === view.term && known.leader === view.leader) return;
@@ -124,7 +123,7 @@ export class FakeNode {
     connection?.send({ kind: 'outcome', group: name, session, lane, term, index, ...outcome });
   }
 
-  /** Pushes a change of its state to whoever subscribed. */
+  /** Pushes a status update to all subscribers. */
   publish(state: object, whole = false): void {
     for (const connection of this.subscribers.keys())
       connection.send({ kind: 'status', sequence: ++this.#sequence, whole, state });
@@ -244,7 +243,7 @@ export class FakeNode {
     });
   }
 
-  /** Refuses what only the leader of `group` may do; true when it did. */
+  /** Rejects a request unless this node leads `group`. Returns true if the request was rejected. */
   #rejectUnlessLeader(connection: Connection, correlation: number, group: string): boolean {
     if (this.#rejectUnlessReplica(connection, correlation, group)) return true;
     const leader = this.view.get(group)?.leader ?? '';
@@ -255,7 +254,7 @@ export class FakeNode {
     return true;
   }
 
-  /** Refuses what is put to a group of which it has no replica; true when it did. */
+  /** Rejects a request with MOVED if this node has no replica of `group`. Returns true if the request was rejected. */
   #rejectUnlessReplica(connection: Connection, correlation: number, group: string): boolean {
     if (this.replicaGroups.has(group)) return false;
     const leader = this.cluster.knowsAllLeaders ? this.cluster.group(group).leader : '';

@@ -1,8 +1,8 @@
-/** The work queues of a group in a fake cluster: one state for each message, times in the time of the test. */
+/** The work queues of one Raft group in a fake cluster. Each message has one state, and timeouts use simulated time. */
 import { decode, encode } from '../../protocol/codec.js';
 import type { MessageState } from '../../protocol/services/queues.js';
 
-/** What a command came to; undefined when it waits. */
+/** The encoded result or error of a completed queue command. */
 export type WorkOutcome = { readonly ok: boolean; readonly result: Buffer };
 
 export interface FakeMessage {
@@ -13,7 +13,7 @@ export interface FakeMessage {
   failures: number;
   due_ms: number;
   session: number;
-  /** The command that was given it, until that is confirmed. */
+  /** Sequence number of the command that received the message, or 0 once the delivery is confirmed. */
   lane: number;
 }
 
@@ -31,11 +31,11 @@ const rejection = (code: string): WorkOutcome => ({ ok: false, result: encode([c
 export class FakeWorkQueues {
   readonly #queues = new Map<string, FakeMessage[]>();
   #waiting: WaitingConsumer[] = [];
-  /** [operation, argument] of everything that ran. */
+  /** [operation, argument] of every executed command. */
   readonly executed: [string, unknown[]][] = [];
-  /** Its nodes are of the release before: they do not know why messages fail. */
+  /** If true, acts like the previous release, which does not support `queue.fail`. */
   isPreviousRelease = false;
-  /** Why nothing can be produced, as a code. */
+  /** The error code with which `queue.produce` is rejected, or '' to accept it. */
   produceErrorCode = '';
   now: () => number = () => 0;
   after: (ms: number, task: () => void) => void = () => {};
@@ -51,7 +51,7 @@ export class FakeWorkQueues {
     return queue;
   }
 
-  /** Runs a command: undefined for one that is not about messages. */
+  /** Runs a work queue command, or returns undefined for any other command. */
   apply(name: string, queue: string, session: number, lane: number, body: Buffer): WorkOutcome | 'pending' | undefined {
     if (!/^queue\.(?:produce|consume|ack|nack|fail|extend|reject)$/.test(name)) return undefined;
     if (this.isPreviousRelease && name === 'queue.fail') return rejection('UNKNOWN_COMMAND');
@@ -76,14 +76,14 @@ export class FakeWorkQueues {
     }
   }
 
-  /** The command waits no more; false when it did not. */
+  /** Removes a waiting command. Returns false if the command was not waiting. */
   removeWaiter(session: number, lane: number): boolean {
     const before = this.#waiting.length;
     this.#waiting = this.#waiting.filter((item) => item.session !== session || item.lane !== lane);
     return this.#waiting.length < before;
   }
 
-  /** The command was given up before its answer was confirmed. */
+  /** Cancels a command whose response was not confirmed, and requeues the messages that it received. */
   cancel(session: number, lane: number): void {
     this.removeWaiter(session, lane);
     for (const message of [...this.#queues.values()].flat())
@@ -91,7 +91,7 @@ export class FakeWorkQueues {
     this.#serveWaiters();
   }
 
-  /** The command was given something, and has not been confirmed. */
+  /** Returns true if the command received a message and that delivery is not yet confirmed. */
   hasUnconfirmedDelivery(session: number, lane: number): boolean {
     return [...this.#queues.values()].flat().some((item) => item.session === session && item.lane === lane);
   }
@@ -175,7 +175,7 @@ export class FakeWorkQueues {
     message.state = message.failures >= 5 ? 'dead' : backoff_ms === 0 ? 'ready' : 'delayed';
   }
 
-  /** Whose time has come. */
+  /** Makes due delayed messages ready, and fails messages whose visibility timeout has expired. */
   #processTimeouts(): void {
     for (const message of [...this.#queues.values()].flat()) {
       if (message.due_ms > this.now()) continue;

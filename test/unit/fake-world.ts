@@ -1,16 +1,16 @@
-/** An outside world for tests of the client library: simulated time and network, and hosts that can be stopped, cut off and killed. */
+/** An environment for client library tests, with simulated time and network, and hosts that can be paused or killed. */
 import { createRenewer, type KeepaliveThread } from '../../protocol/client/session/deputy/deputy.js';
 import type { Env, Network, Random, Scheduler } from '../../protocol/env.js';
 import { SimulatedNetwork } from '../simulation/network.js';
 import { type SimulatedProcess, SimulatedTime, seededRandom } from '../simulation/time.js';
 
-/** The world. Everything in it happens in order of virtual time, the same way each time. */
+/** A deterministic `Env` in which all events run in order of simulated time. */
 export class FakeEnv implements Env {
-  /** Of the client, and of tests that want to happen in its time. */
+  /** The client's scheduler. Its timers do not fire while the client is blocked or paused. */
   readonly scheduler: Scheduler;
-  /** Of all others: it goes on while the client computes or sleeps. */
+  /** The scheduler for everything except the client. It keeps running while the client is blocked or paused. */
   readonly externalScheduler: Scheduler;
-  /** As the client sees it; whoever listens is a host of its own. */
+  /** The network as the client sees it. Each listening address is a separate simulated host. */
   readonly network: Network;
   readonly random: Random;
   readonly #time = new SimulatedTime();
@@ -36,7 +36,7 @@ export class FakeEnv implements Env {
     };
   }
 
-  /** Time that anything takes from one end of a connection to the other, ms. */
+  /** One-way network latency, in ms. */
   get latency_ms(): number {
     return this.#network.delay_ms.min;
   }
@@ -45,12 +45,12 @@ export class FakeEnv implements Env {
     this.#network.delay_ms = { min: ms, spread: 0 };
   }
 
-  /** An integer of 0 to `below` - 1. */
+  /** Returns a random integer from 0 to `below` - 1. */
   randomBelow(below: number): number {
     return this.random.uint32() % below;
   }
 
-  /** Lets things happen until `condition` holds. Throws when it does not within `limit_ms` of virtual time. */
+  /** Runs the simulation until `condition` is true. Throws if that takes more than `limit_ms` of simulated time. */
   async until(condition: () => boolean, limit_ms = 60_000): Promise<void> {
     const end_ms = this.#time.now() + limit_ms;
     await flushPromises();
@@ -60,14 +60,14 @@ export class FakeEnv implements Env {
     }
   }
 
-  /** Lets `ms` of virtual time pass. */
+  /** Advances simulated time by `ms`. */
   async pass(ms: number): Promise<void> {
     const end_ms = this.#time.now() + ms;
     await flushPromises();
     while (this.#step(end_ms)) await flushPromises();
   }
 
-  /** Lets things happen until `promise` is settled, and gives what it came to. */
+  /** Runs the simulation until `promise` settles, and returns its value or throws its error. */
   async result<T>(promise: Promise<T>): Promise<T> {
     let done = false;
     const onSettled = () => {
@@ -78,7 +78,7 @@ export class FakeEnv implements Env {
     return await promise;
   }
 
-  /** As `result`, for a promise that is expected to be rejected. */
+  /** Runs the simulation until `promise` rejects, and returns the error. Throws if the promise resolves. */
   async failure<E>(promise: Promise<unknown>): Promise<E> {
     try {
       await this.result(promise);
@@ -88,44 +88,44 @@ export class FakeEnv implements Env {
     throw new Error('expected a rejection');
   }
 
-  /** A client's deputy, in a thread of the same process. */
+  /** Creates the client's keepalive thread, as a simulated thread of the client process. */
   readonly deputy = (): KeepaliveThread => {
     const thread = this.#client.addThread();
     const sendCommand = createRenewer({ scheduler: thread, network: this.#network.forProcess(thread) });
     return { now: () => thread.now(), keep: (session) => thread.defer(() => sendCommand(0, session)) };
   };
 
-  /** The loop of the client is busy from now on, until it wakes. */
+  /** Blocks the client's event loop until `resumeClient` is called. */
   blockClient(): void {
     this.#client.blockEventLoop();
   }
 
-  /** Stops the process of the client, as SIGSTOP does. */
+  /** Pauses the client process, as SIGSTOP would. */
   pauseClient(): void {
     this.#client.pause();
   }
 
-  /** It goes on: with timers that are late, then with all that has arrived meanwhile. */
+  /** Resumes the client, which first runs its overdue timers and then receives the pending input. */
   resumeClient(): void {
     this.#client.resume();
   }
 
-  /** Stops the process behind `address`, as SIGSTOP does: its connections stay open and silent. */
+  /** Pauses the process that listens at `address`, as SIGSTOP would. Its connections stay open but unresponsive. */
   pauseHost(address: string): void {
     this.#hosts.get(address)?.pause();
   }
 
-  /** It goes on, and finds all that has arrived meanwhile. */
+  /** Resumes the process that listens at `address`, which then receives its pending input. */
   resumeHost(address: string): void {
     this.#hosts.get(address)?.resume();
   }
 
-  /** Breaks every connection to `address`. */
+  /** Resets every connection from the client to `address`. */
   resetConnections(address: string): void {
     this.#time.schedule(0, () => this.#network.reset(address, this.#client.name), null);
   }
 
-  /** Ends the process behind `address`. */
+  /** Kills the process that listens at `address`. */
   kill(address: string): void {
     const host = this.#hosts.get(address);
     if (host === undefined) return;
@@ -140,7 +140,7 @@ export class FakeEnv implements Env {
     return host;
   }
 
-  /** Lets everything of the next instant happen; false when there is nothing before `end_ms`. */
+  /** Runs all events of the next instant. Returns false if there is no event before `end_ms`. */
   #step(end_ms: number): boolean {
     if (!this.#time.step(end_ms)) return false;
     while (this.#time.step(this.#time.now()));
@@ -148,7 +148,7 @@ export class FakeEnv implements Env {
   }
 }
 
-/** After the continuations of all promises that are settled have run. */
+/** Resolves once the callbacks of all settled promises have run. */
 function flushPromises(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);

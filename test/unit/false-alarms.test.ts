@@ -1,4 +1,4 @@
-/** `health` reports only problems that last, and `doctor` gives no harmful advice. */
+/** Tests that `health` reports only lasting problems, and that `doctor` gives no harmful advice. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState, LinkFailure, NodeState } from '../../protocol/node-state.js';
@@ -19,7 +19,7 @@ import {
 const IDS = ['n1', 'n2', 'n3'];
 const HEALTHY = { healthy: true, problems: [] };
 
-/** `stateOf` gets the number of the request to that node, from 0. It returns null for no answer. */
+/** `stateOf` gets the zero-based number of the status request to that node, and returns null for no response. */
 function contextWith(stateOf: (id: string, round: number) => Partial<NodeState> | null) {
   const rounds = new Map<string, number>();
   const status = ({ options }: RecordedRequest) => {
@@ -34,7 +34,7 @@ function contextWith(stateOf: (id: string, round: number) => Partial<NodeState> 
 
 const steadyGroup = (id: string, overrides: Partial<GroupState> = {}) =>
   groupState({ role: id === 'n1' ? 'leader' : 'follower', ...overrides });
-/** The new leader has won, and the other voters have not heard from it yet. */
+/** The state just after a leadership transfer: the other voters do not know the new leader yet. */
 const transferringGroup = (id: string) => steadyGroup(id, { leader: id === 'n1' ? 'n1' : '', since_ms: 2 });
 
 describe('health command', () => {

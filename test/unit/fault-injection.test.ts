@@ -1,4 +1,4 @@
-/** Fault injection: what each word does, what is in force after it, and that nothing is done by half. */
+/** Tests the admin requests that inject faults: their effects, the list of active faults, and that they are atomic. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -76,7 +76,7 @@ describe('fault injection', () => {
     return correlation;
   }
 
-  /** What is in force after a word, as it says. */
+  /** Sends an admin request and returns the active faults that its response lists. */
   function activeFaultsAfter(request: string, argument: unknown = {}): Fault[] {
     const requestId = sendRequest(request, argument);
     return (client.outcomes[requestId] as { faults: Fault[] }).faults;

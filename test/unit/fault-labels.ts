@@ -1,4 +1,4 @@
-/** Labels for the table in test/README.md, by the name that the simulator's ledger stores. Default: that name. */
+/** Fault labels for the table in test/README.md, keyed by the simulator's fault name. Other faults use that name. */
 export const FAULT_LABELS: Readonly<Record<string, string>> = {
   'ENOSPC on commit': 'ENOSPC on a state store commit',
   'EIO on syncFolder': 'EIO on directory sync',

@@ -1,4 +1,4 @@
-/** A disk that is broken on order: full, or slow to sync. */
+/** Tests injected disk faults: a full disk, slow syncs and flipped bits. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** The links of a node, broken on order: what passes at once, late or never, and that order is kept. */
+/** Tests injected faults on a node's peer links: dropped and delayed messages, and that message order is preserved. */
 import { expect } from 'chai';
 import { DELAYED_MESSAGES_MAX, LinkFaultInjector } from '../../node/network/faulty-links.js';
 import type { Message } from '../../protocol/messages.js';

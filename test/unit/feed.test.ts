@@ -1,17 +1,17 @@
-/** The feed of events: a sentence for each cause, which grows with what follows from it. */
+/** Tests the TUI's event log, which has one line per cause and updates that line as the consequences occur. */
 import { expect } from 'chai';
 import type { GroupState, LockClient } from '../../protocol/node-state.js';
 import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { HeadlessScreen, healthyScreen } from './watched-screen.js';
 
-/** A healthy cluster some time after its start, and what happens from then on. */
+/** Returns the screen of a healthy cluster 10 s after its start, and a function that lists the events since then. */
 function later(): { screen: HeadlessScreen; newEvents: () => string[] } {
   const screen = healthyScreen().setProcesses(['n1'], ['n2'], ['n3']).advance(10_000);
   const before = screen.state.feed.length;
   return { screen, newEvents: () => screen.eventTexts(before) };
 }
 
-/** n2 leads both groups, since just now. */
+/** Status events in which n2 has been the leader of both Raft groups for `since_ms`. */
 const n2TakesOver = (since_ms = 0) => [
   statusEvent('n2', { c: leaderState('n2', { term: 4, since_ms }), s0: leaderState('n2', { term: 8, since_ms }) }),
   statusEvent('n3', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }),

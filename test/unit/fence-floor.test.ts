@@ -1,4 +1,4 @@
-/** Shards forget old fencing tokens: not before nobody can hold them, not one at a time, and on every node alike. */
+/** Tests that shards discard old fencing tokens only once they cannot be held, in batches, and equally on all nodes. */
 import { expect } from 'chai';
 import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../node/leader/fence-floor.js';
 import { toProposal } from '../../node/replicas/replica.js';
@@ -8,12 +8,12 @@ import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 
 const LONG_MS = 1_000_000;
-/** Tokens of the locks in these tests begin behind it. */
+/** The lowest fencing token that these tests use by default. */
 const FIRST_TOKEN = 1000;
 
 describe('low-water mark of fencing tokens', () => {
   let env: GroupsFixture;
-  /** The lowest token held, as each node's replica of `c` would tell it. */
+  /** The lowest held token as reported by each node's replica of `c`, by node ID. */
   let lowest: Record<string, number>;
   let session: number;
   let lane: number;
@@ -37,7 +37,9 @@ describe('low-water mark of fencing tokens', () => {
   const tokenCount = (id = 'n1') => shard(id).machine.fences.size;
   const floor = (id = 'n1') => shard(id).machine.fences.floor(0);
 
-  /** Fenced commands for so many locks, each with the next token unless it is said which. */
+  /**
+   * Runs one fenced command for each of `count` locks, numbered from `from`. By default, a lock's token is its number.
+   */
   function useTokens(count: number, from = FIRST_TOKEN, tokenOf = (number: number) => number): void {
     for (let i = 0; i < count; i++) {
       lane++;
@@ -48,7 +50,7 @@ describe('low-water mark of fencing tokens', () => {
     env.runUntilIdle();
   }
 
-  /** What a fenced read is answered now. */
+  /** Runs a fenced read and returns its response. */
   function fencedRead(fence: string): unknown {
     lane++;
     const client = new RecordingClient();
@@ -101,7 +103,7 @@ describe('low-water mark of fencing tokens', () => {
 
   it('is proposed again if the leader did not accept the first proposal', () => {
     useTokens(FENCE_PRUNE_THRESHOLD + 1);
-    // While it hands over, a leader takes nothing; its transfer target never hears of it.
+    // A leader accepts no proposals during a leadership transfer, and the target never receives the transfer.
     env.unreachable.add('n3/s0');
     expect(shard().raft.transferLeadership('n3', env.now)).to.equal(true);
     lowest['n1'] = FIRST_TOKEN + 500;
@@ -122,7 +124,7 @@ describe('low-water mark of fencing tokens', () => {
   });
 
   it('is the lowest token held in the coordination group, or the next unissued token if no lock is held', () => {
-    // The groups' own watcher, and real locks.
+    // Disable the test's stand-in, so that the node's own low-water mark logic runs with real locks.
     env.onIteration = () => {};
     const c = env.replica('n1', 'c');
     const runLockCommand = (number: number, name: 'lock.acquire' | 'lock.release', argument: unknown) => {
@@ -136,7 +138,7 @@ describe('low-water mark of fencing tokens', () => {
       [string, number, number],
     ];
     runLockCommand(2, 'lock.acquire', [2, [['build', 3]], 0, 0, 0, 0, '']);
-    // Locks of long ago.
+    // Tokens of locks that were released long ago.
     useTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => 1);
     env.runUntil(() => tokenCount() === 0);
     expect(floor()).to.equal(token);

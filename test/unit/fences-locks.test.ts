@@ -1,4 +1,4 @@
-/** Fences and the locks they come from: whoever holds a lock is never refused for its token, and nobody gets one whose token is old. */
+/** Tests fencing with real locks: a holder's token is never rejected, and a request with a stale token gets no lock. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeExpireEntry, encodeFencesEntry } from '../../node/services/entry.js';
@@ -21,11 +21,11 @@ interface AcquireOptions {
   readonly fence?: string;
 }
 
-/** Group `c` with a few sessions, each with the number of its last command. */
+/** The coordination group `c` with a few open sessions. Tracks each session's sequence number. */
 class LockFixture {
   readonly group: CoordinationMachine = createCoordinationMachine();
   readonly c = new TestReplica(this.group.machine);
-  /** Those that are open. */
+  /** IDs of the open sessions. */
   readonly sessions: number[];
   readonly #lanes = new Map<number, number>();
 
@@ -33,7 +33,7 @@ class LockFixture {
     this.sessions = Array.from({ length: count }, () => this.#openSession());
   }
 
-  /** Asks for locks in a mode as the owner 1 of a session. */
+  /** Requests locks in `mode`, as owner 1 of a session. */
   acquire(session: number, locks: readonly string[], mode: number, options: AcquireOptions = {}) {
     const { wait_ms = 0, hold_ms = 0, delay_ms = 0, fence = '' } = options;
     const requested = locks.map((name): [string, number] => [name, mode]);
@@ -53,13 +53,13 @@ class LockFixture {
     return this.c.run(session, this.#nextSequence(session), 'lock.find', [lock], { fence });
   }
 
-  /** The end of a session, and another one in its place. */
+  /** Expires a session and opens a new session in its slot. */
   replaceSession(session: number): void {
     this.c.apply(encodeExpireEntry([session]));
     this.sessions[this.sessions.indexOf(session)] = this.#openSession();
   }
 
-  /** [session, lock, token] of everything that is held. */
+  /** Returns [session, lock, token] for every current hold. */
   held(): [number, string, number][] {
     const rows = this.c.query('lock.list', ['*', 0, 500]) as [string, number, number, number, number, number[]][];
     return rows.flatMap(([name, token, , , , sessions]) =>
@@ -114,7 +114,7 @@ describe('fencing in the coordination group', () => {
   it('rejects all waiters with a stale token together, so that removing one does not grant the lock to another', () => {
     const fenced = { wait_ms: 1000, fence: `guard:${tokenOf(acquireExclusive(a, 'guard'))}` };
     fixture.acquire(other, ['data'], S);
-    // Both wait for `data` under the same fence: b only because it must not pass a.
+    // Both sessions wait for `data` with the same fence. Session b waits only because it must not overtake session a.
     expect(responseOf(fixture.acquire(a, ['data'], X, fenced).outcome)).to.equal('PENDING');
     expect(responseOf(fixture.acquire(b, ['data'], S, fenced).outcome)).to.equal('PENDING');
     fixture.release(a, 'guard');
@@ -141,7 +141,7 @@ describe('fencing in the coordination group', () => {
   });
 });
 
-/** What happens to the locks: something is asked for, let go of, made stronger or weaker, its session ends, or time passes. */
+/** One step of a random history: acquire, release or convert a lock, end a session, or advance time. */
 type LockAction = {
   readonly do: 'acquire' | 'release' | 'convert' | 'end' | 'wait';
   readonly sessionIndex: number;
@@ -190,7 +190,7 @@ describe('token low-water mark computed by the lock service', () => {
           else if (action === 'wait') fixture.c.advance(30);
           else fixture.replaceSession(session);
           floors.push(fixture.group.locks.lowestHeldToken(fixture.c.index));
-          // The shard hears of one of the last floors, not always of the newest.
+          // The shard receives a recent low-water mark, not always the newest.
           s0.apply(encodeFencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
           for (const [, name, token] of fixture.held()) {
             lane++;

@@ -1,4 +1,4 @@
-/** What fences are for: whoever reads fenced before writing fenced never overwrites a later holder, whatever is late, lost or repeated. */
+/** Property test of fencing: a holder that fences its reads and writes never overwrites a later holder's update. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeFencesEntry } from '../../node/services/entry.js';
@@ -6,14 +6,19 @@ import { createShardMachine } from '../../node/services/machines.js';
 import { decode } from '../../protocol/codec.js';
 import { encodedValue, TestReplica } from './replica.js';
 
-/** Holders of one lock, one after the other: each has a session and a token of its own, and does not hear when it loses the lock. */
+/**
+ * Number of successive holders of the lock. Each has its own session and token, and is unaware when it loses the lock.
+ */
 const HOLDERS = 5;
 const tokenOf = (holder: number) => 100 + 10 * holder;
 const sessionOf = (holder: number) => 11 + holder;
 
 /**
- * What may happen, in any order: a holder takes its next step (look how many values there are, write that number as the next value);
- * the last command of one arrives again; a dead one begins to wait for a value; those before a holder are known to hold nothing.
+ * One step of a random history:
+ * - step: the holder reads the queue size, or enqueues the size that it read as the next value.
+ * - repeat: the holder's last command arrives again.
+ * - lurk: a former holder starts a blocking dequeue.
+ * - floor: the token low-water mark rises to this holder's token.
  */
 type HolderAction = { readonly do: 'step' | 'repeat' | 'lurk' | 'floor'; readonly holder: number };
 
@@ -25,14 +30,14 @@ const holderActions = fc.array(
   { maxLength: 80, size: 'max' },
 );
 
-/** The values that the holders wrote, as they stand in the queue at the end, and how many a lurker has got hold of. */
+/** The values in the queue at the end, the number of successful writes, and how many values a blocked dequeue took. */
 interface RunResult {
   readonly values: readonly number[];
   readonly written: number;
   readonly stolen: number;
 }
 
-/** Lets it happen to a real group; `fenced`: what the holders' commands carry. */
+/** Runs the steps on a real shard state machine. `fenced` selects which commands carry a fencing token. */
 function runSteps(
   list: readonly HolderAction[],
   fenced: { readonly reads: boolean; readonly writes: boolean },
@@ -40,9 +45,9 @@ function runSteps(
   const s0 = new TestReplica(createShardMachine('s0'));
   const lanes = new Map<number, number>();
   const last = new Map<number, () => void>();
-  /** What each holder has read and not written on; undefined: it is to read. */
+  /** The queue size that each holder has read but not yet written. A holder without an entry reads next. */
   const sizesRead = new Map<number, number>();
-  /** Those who wait have given up everything else. */
+  /** Holders that are blocked in a dequeue, and therefore take no further steps. */
   const blockedHolders = new Set<number>();
   let written = 0;
   let stolen = 0;
@@ -103,7 +108,7 @@ function runSteps(
   }
 }
 
-/** Every value is the number of those before it: each was written by one who knew of all the others. */
+/** Returns true if each value equals its position, which means that every writer had seen all earlier writes. */
 function hasNoLostUpdate({ values }: RunResult): boolean {
   return values.every((value, i) => value === i);
 }
@@ -119,7 +124,7 @@ describe('successive lock holders that use fencing tokens', () => {
       }),
       { numRuns: 1000 },
     );
-    // A run in which nobody writes shows nothing.
+    // A run without writes would prove nothing.
     expect(updates).to.be.above(1000);
   });
 
@@ -139,7 +144,7 @@ describe('successive lock holders that use fencing tokens', () => {
     let writeCount = 0;
     fc.assert(
       fc.property(holderActions, (list) => {
-        // Somebody waits from the start; everybody else comes later.
+        // The first holder blocks at the start, and all other steps are by later holders.
         const firstHolderBlocks: HolderAction = { do: 'lurk', holder: 0 };
         const result = runSteps(
           [firstHolderBlocks, ...list.filter(({ do: action, holder }) => action !== 'lurk' && holder > 0)],

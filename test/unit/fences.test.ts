@@ -1,4 +1,4 @@
-/** Fencing tokens in a group: what is older than what was seen is refused, reads included, and nobody slips through while waiting. */
+/** Tests fencing in a Raft group: a stale token is rejected for writes, reads and commands that are already waiting. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {
@@ -247,7 +247,7 @@ describe('fenced commands in a Raft group', () => {
     });
 
     it("drops a waiter's fence once the waiter has an outcome", () => {
-      // Whatever the way out: what is left of two groups that saw the same tokens is the same.
+      // However a wait ends, the state must equal that of a shard which saw the same tokens but had no fenced waiters.
       const plain = new TestReplica(createShardMachine('s0'));
       for (const replica of [s0, plain]) {
         const fence = replica === s0 ? 'deploy:5' : '';
@@ -352,7 +352,10 @@ describe('fenced commands in a Raft group', () => {
   });
 
   describe('Raft group that also stores the locks', () => {
-    /** A group whose floor is its own, in which everything is fenced by locks of which the lowest token held is `floor`. */
+    /**
+     * The lowest held token. The Raft group under test derives its low-water mark from this value, not from log
+     * entries.
+     */
     let floor: number;
     const createGroupWithOwnFloor = (marks_max: number) => {
       const tables = new Tables();

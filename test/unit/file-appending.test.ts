@@ -1,4 +1,4 @@
-/** What a node makes of a file when something is added to its end: the same as if all of it had been put anew. */
+/** Tests that a server-side append produces the same chunks and hashes as uploading the whole file again. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { Appender } from '../../node/files/appending.js';
@@ -10,10 +10,10 @@ import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
 import { pseudoRandomBytes, sha256, splitIntoChunks } from '../simulation/file-client.js';
 
-/** Chunks that all nodes have. */
+/** An in-memory chunk store that represents the chunks on all nodes. */
 class FakeChunkStore {
   readonly all = new Map<string, Buffer>();
-  /** Bytes of chunks that were read. */
+  /** Total size of the chunks that have been read. */
   read_bytes = 0;
 
   readonly read = (chunk: string, done: (error: null, data: Buffer | null) => void): void => {
@@ -39,7 +39,7 @@ function createAppender(chunks: FakeChunkStore): Appender {
   return new Appender({ read: chunks.read } as never, hashes);
 }
 
-/** A file as its row has it, put in one go, or by one who appends. */
+/** Builds the stored version of a file. `hasState` adds the incremental hash state that only appends record. */
 function versionOf(data: Buffer, hasState: boolean): VersionRow {
   const isLong = data.length > CHUNK_BYTES;
   const state = new ResumableSha256();
@@ -68,7 +68,7 @@ describe('server-side file append', () => {
         let data = pseudoRandomBytes(first);
         chunks.add(data);
         for (const { more, isNew } of steps) {
-          // Another node, or one that was started anew, remembers nothing.
+          // Simulates another node or a restarted node, which has no cached hash state.
           if (isNew) appender = createAppender(chunks);
           const added = pseudoRandomBytes(more, more);
           const before = data.length === 0 ? undefined : versionOf(data, true);
@@ -103,7 +103,7 @@ describe('server-side file append', () => {
       if (i === 0) chunks.read_bytes = 0;
       data = Buffer.concat([data, line]);
     }
-    // The index has four hashes.
+    // Each of the last nine appends reads the index, which has four hashes.
     expect(chunks.read_bytes).to.equal(9 * 4 * HASH_BYTES);
   });
 

@@ -1,4 +1,4 @@
-/** Words that look through the files of a node, while the names of the files are being replaced. */
+/** Tests the `verify` and `locate` admin requests while a snapshot is replacing the node's file metadata. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { Scrubber } from '../../node/files/checking.js';
@@ -7,7 +7,9 @@ import type { FileService } from '../../node/services/files/files.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { VirtualTime } from './virtual-time.js';
 
-/** A node with two small files, `a` and `b`. `names` is what it knows of them; null: a snapshot is taking the place of it. */
+/**
+ * Creates a node with two small files, `a` and `b`. Its metadata, `names`, is null while a snapshot is being installed.
+ */
 function createNode() {
   const clock = new VirtualTime();
   const timers = new TimerHeap(clock);

@@ -1,4 +1,4 @@
-/** Chunks that no file has, and how long they are kept all the same. */
+/** Tests the garbage collection of chunks that no file references, and their grace period. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { GarbageCollector } from '../../node/files/collecting.js';

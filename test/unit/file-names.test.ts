@@ -1,4 +1,4 @@
-/** Names and versions of files, as `c` keeps them. */
+/** Tests the file paths and versions that the coordination group `c` stores. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeBootstrapEntry, encodeCommandEntry, encodeTimestampEntry } from '../../node/services/entry.js';
@@ -96,11 +96,11 @@ describe('file metadata', () => {
     c.put('y', 'two');
     c.remove('y');
     expect([c.age('old'), c.age('x'), c.age('y', 3)]).to.deep.equal([HOUR, 0, 0]);
-    // The cluster was stopped for nine hours.
+    // Simulates nine hours of cluster downtime.
     setWallTime(1009 * HOUR);
     expect([c.age('old'), c.age('x')]).to.deep.equal([10 * HOUR, 9 * HOUR]);
     expect(c.versions('y')).to.deep.equal(['4 removed', '3 of 3 bytes']);
-    // What was sent before that still counts.
+    // Chunks that were staged before the downtime are still accepted.
     expect(c.put('z', 'three', { stagedAgo_ms: HOUR / 4 })).to.deep.equal([5]);
     setWallTime(1010 * HOUR);
     expect(c.versions('y')).to.deep.equal([]);
@@ -143,7 +143,7 @@ describe('file metadata', () => {
     expect(c.put('x', 'one', { stagedAgo_ms: staged_ms_max + 1 })).to.equal('RESTAGE');
     expect(c.put('x', 'one', { stagedAgo_ms: -1 })).to.equal('RESTAGE');
     expect(c.put('x', 'one', { holders: ['n3', 'n1'], stagedAgo_ms: staged_ms_max })).to.deep.equal([1]);
-    // Who leaves does not count: its copy goes with it.
+    // A leaving node does not count, because its copy will be lost.
     c.map.leave('n1');
     expect(c.put('x', 'one', { holders: ['n1', 'n2'] })).to.equal('RESTAGE');
     expect([1, 2, 3, 4, 5].map(fileMajority)).to.deep.equal([1, 2, 2, 3, 3]);

@@ -1,4 +1,4 @@
-/** What may be the path of a file. */
+/** Tests which file paths are valid. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { findPathProblem } from '../../protocol/file-path.js';

@@ -1,4 +1,4 @@
-/** Chunks on their way from the node that was given them. */
+/** Tests how the node that receives a chunk replicates it to other nodes. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { ChunkHolders } from '../../node/files/copies.js';

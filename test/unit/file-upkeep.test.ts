@@ -1,4 +1,4 @@
-/** What a node tells the others of the files on its disk. */
+/** Tests how a node reports to the cluster which file versions are on its disk. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { VersionSync } from '../../node/files/upkeep.js';

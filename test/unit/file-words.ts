@@ -1,4 +1,4 @@
-/** Words for tests of files: group `c` of three nodes, and a client that puts what it has staged on all of them. */
+/** Fixture for file metadata tests: the coordination group `c` of a three-node cluster, with one client session. */
 import { createHash } from 'node:crypto';
 import type { FileService } from '../../node/services/files/files.js';
 import type { MachineLimits } from '../../node/services/machines.js';
@@ -7,12 +7,12 @@ import { ClusterMapFixture, INITIAL_MEMBERS } from './map-words.js';
 
 export interface TestPutOptions {
   readonly size?: number;
-  /** Nodes that have its bytes. */
+  /** The nodes that hold the file's chunks. Default: all initial members. */
   readonly holders?: readonly string[];
-  /** How long ago they were staged, ms. */
+  /** How long ago the chunks were staged, in ms. */
   readonly stagedAgo_ms?: number;
   readonly ifVersion?: number;
-  /** Its content type. */
+  /** The file's content type. */
   readonly type?: string;
 }
 
@@ -46,7 +46,7 @@ export class FileGroup {
     return this.map.group.c.time;
   }
 
-  /** Puts a file of that text: the version, or the code of the refusal. */
+  /** Stores a file with `text` as its contents. Returns the new version, or the error code. */
   put(
     path: string,
     text: string,
@@ -67,7 +67,7 @@ export class FileGroup {
     return this.#client.run('file.describe', [argument, [type, [['by', 'ada']]]]).status;
   }
 
-  /** What was said of a file: 'text/plain by ada'; '' for nothing. */
+  /** Returns a file's content type and attributes, such as 'text/plain by ada', or '' if it has none. */
   descriptionOf(path: string, version = 0): string | undefined {
     const [, description] = (this.map.group.c.query('file.look', [path, version]) ?? []) as [
       unknown,
@@ -92,7 +92,10 @@ export class FileGroup {
     return this.#client.run('file.holds', [node, upTo, missing]).status;
   }
 
-  /** 'version 3 of 5 bytes on n1 n2'; undefined when there is no such file. The text is what its bytes have to be. */
+  /**
+   * Describes a file as 'version 3 of 5 bytes on n1 n2', or returns undefined if it does not exist. Appends ', other
+   * bytes' if its hash is not that of `text`.
+   */
   find(path: string, text: string, version = 0): string | undefined {
     const found = this.map.group.c.query('file.find', [path, version]) as FileFindResult | null;
     if (found === null) return undefined;
@@ -101,12 +104,12 @@ export class FileGroup {
     return `version ${number} of ${size} bytes on ${on.join(' ')}${hashMatches ? '' : ', other bytes'}`;
   }
 
-  /** How old a version of a file is, ms; by default the newest one. */
+  /** Returns the age of a file version in ms. By default, uses the newest version. */
   age(path: string, version = 0): number | undefined {
     return (this.map.group.c.query('file.find', [path, version]) as FileFindResult | null)?.[5];
   }
 
-  /** Paths, as they are told in pages of so many. */
+  /** Lists all paths that start with `prefix`, fetching `page` paths at a time. */
   list(prefix = '', page = 100): string[] {
     const paths: string[] = [];
     for (;;) {
@@ -116,7 +119,7 @@ export class FileGroup {
     }
   }
 
-  /** '3 of 5 bytes', newest first; '4 removed'. */
+  /** Describes a file's versions, newest first, such as '4 removed' and '3 of 5 bytes'. */
   versions(path: string): string[] {
     const rows = this.map.group.c.query('file.versions', [path]) as [number, number, Buffer | null, number][];
     return rows.map(([version, size, sha256]) => `${version} ${sha256 === null ? 'removed' : `of ${size} bytes`}`);

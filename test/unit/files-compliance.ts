@@ -1,13 +1,15 @@
-/** What every form of Files promises: one suite that the real and the simulated one both pass. */
+/**
+ * The conformance suite for the `FileSystem` interface, which the real and the simulated file system must both pass.
+ */
 import { expect } from 'chai';
 import type { Callback, File, FileError, FileSystem } from '../../node/world/world.js';
 
-/** Turns a call with a callback into a promise. */
+/** Converts a callback-style call to a promise. */
 export function toPromise<T>(start: (done: Callback<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => start((error, value) => (error ? reject(error) : resolve(value))));
 }
 
-/** The code of the error that a call ends with; 'none' when it goes well. */
+/** Returns the error code with which `result` rejects, or 'none' if it resolves. */
 export async function errorCodeOf(result: Promise<unknown>): Promise<string | undefined> {
   try {
     await result;
@@ -17,7 +19,7 @@ export async function errorCodeOf(result: Promise<unknown>): Promise<string | un
   }
 }
 
-/** Declares the suite. `make` gives fresh files and an empty folder to work in. */
+/** Registers the conformance suite. `make` returns a fresh file system and an empty directory to work in. */
 export function describeFilesCompliance(name: string, make: () => { files: FileSystem; directory: string }): void {
   describe(`file system conformance: ${name}`, () => {
     let files: FileSystem;

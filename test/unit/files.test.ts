@@ -1,4 +1,4 @@
-/** Files: the real and the simulated form keep the same promises, and the simulated one loses what it may lose. */
+/** Tests that the real and simulated file systems conform, and that the simulated disk loses only unsynced data. */
 import fs, { mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -38,7 +38,8 @@ describe('real file opened as durable', () => {
       await toPromise<void>((done) => file.close(done));
       return flagLists;
     };
-    // As fcntl.h of Linux has it. Elsewhere a write is followed by a call to sync, which shows nowhere.
+    // The value from Linux's fcntl.h. On other systems, each write is followed by a sync call, which this test cannot
+    // observe.
     const O_DSYNC = 0o10000;
     const expected = process.platform === 'linux' ? [[0], [O_DSYNC]] : [[], []];
     const flagLists = [await openFlagsFor('plain', false), await openFlagsFor('durable', true)];
@@ -74,7 +75,7 @@ describe('real file system without free file descriptors', () => {
   });
 });
 
-/** The flags of every descriptor of this process that is open on `path`; none on systems that do not tell. */
+/** Returns the open flags of each descriptor that this process has for `path`, or none if the system is not Linux. */
 function openFlagsOf(path: string): number[] {
   if (process.platform !== 'linux') return [];
   const flags: number[] = [];
@@ -84,7 +85,7 @@ function openFlagsOf(path: string): number[] {
       const [, octal = ''] = /^flags:\s+(\d+)$/m.exec(readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8')) ?? [];
       flags.push(Number.parseInt(octal, 8));
     } catch {
-      // It was closed meanwhile: the one that lists them, for example.
+      // The descriptor is already closed, for example the one that listed this directory.
     }
   }
   return flags;
@@ -95,7 +96,7 @@ describe('simulated disk', () => {
   let disk: SimulatedDisk;
   let files: FileSystem;
 
-  /** Makes a call and lets it end; returns its value or the code of its error. */
+  /** Runs a call to completion, and returns its value or its error code. */
   function now<T>(start: (done: Callback<T>) => void): T | string | undefined {
     let outcome: T | string | undefined = 'no response';
     start((error, value) => {
@@ -115,7 +116,7 @@ describe('simulated disk', () => {
   const syncFolder = (path: string) => now<void>((done) => files.syncFolder(path, done));
   const names = (path: string) => now<string[]>((done) => files.list(path, done));
 
-  /** The power goes, and comes back. */
+  /** Simulates a power failure, and mounts the disk again. */
   function crash(fate?: CrashOutcome, seed = 1): void {
     disk.crash(fate === undefined ? { random: xorshiftRandom(seed) } : { random: xorshiftRandom(seed), fate });
     files = disk.mount();

@@ -1,9 +1,9 @@
-/** What is asked of a new cluster waits until it has begun; of any other, and of one that is not there, nothing is waited for. */
+/** Tests which CLI commands wait until a new cluster has finished bootstrapping. */
 import { expect } from 'chai';
 import { createContext, FakeCluster, FakeSupervisor, runLine } from './terminal-fakes.js';
 
 describe('CLI commands while a new cluster bootstraps', () => {
-  /** Its nodes see their first term when they have been asked so often. */
+  /** Creates a fake cluster whose nodes report term 0 for the first `polls` status requests. */
   const bootstrappingCluster = (polls: number) => {
     const cluster = new FakeCluster({
       status: () => ({ groups: { c: { term: polls-- > 0 ? 0 : 1 } } }),

@@ -1,4 +1,4 @@
-/** Who has a folder: processes that take it, die, and see it under other names and from elsewhere. */
+/** Tests the directory lock with real processes, including crashes, renamed paths and other containers. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, symlinkSync } from 'node:fs';
@@ -9,7 +9,10 @@ import { isDirectoryLocked, lockDirectory } from '../../protocol/folder-lock.js'
 
 const LOCK_MODULE_URL = new URL('../../protocol/folder-lock.js', import.meta.url).href;
 
-/** A program that takes the folder in its first argument, says whether it got it, and goes on until it is killed. In its second one: where it runs. */
+/**
+ * A script that tries to lock the directory in its first argument, prints the result, and runs until it is killed. Its
+ * second argument is the platform to emulate.
+ */
 const LOCKER_SCRIPT = `
   Object.defineProperty(process, 'platform', { value: process.argv[2] });
   const { lockFolder } = await import('${LOCK_MODULE_URL}');
@@ -22,7 +25,9 @@ describe('directory lock', () => {
   let directory: string;
   const lockers: ChildProcess[] = [];
 
-  /** Starts a taker on a system, behind other words if there are any, and gives what it says. */
+  /**
+   * Starts a locking process that emulates `platform`, optionally under a `wrapper` command, and returns its output.
+   */
   async function tryLockOn(platform: NodeJS.Platform, path: string, ...wrapper: string[]): Promise<string> {
     const [program = '', ...args] = [
       ...wrapper,
@@ -39,7 +44,7 @@ describe('directory lock', () => {
     return String(line).trimEnd();
   }
 
-  /** True when it got the folder. */
+  /** Starts a locking process, and returns true if it acquired the lock. */
   async function tryLock(path: string, ...wrapper: string[]): Promise<boolean> {
     return (await tryLockOn(process.platform, path, ...wrapper)) === 'true';
   }
@@ -118,7 +123,7 @@ describe('directory lock', () => {
   });
 
   it('fails with a clear error on macOS if no lock file can be created', async function () {
-    // A disk with room for one file takes the guard, and no socket; a full one takes neither.
+    // A disk with one free inode fits the guard file but not the socket. A full disk fits neither.
     const mountSmallDisk = (files: number) => [
       'sh',
       '-c',
@@ -129,7 +134,7 @@ describe('directory lock', () => {
     try {
       execFileSync(unshare[0] ?? '', [...unshare.slice(1), ...mountSmallDisk(0), 'true'], { stdio: 'ignore' });
     } catch {
-      // It takes root, and Linux.
+      // Mount namespaces require root on Linux.
       this.skip();
     }
     expect(await tryLockOn('darwin', directory, ...unshare, ...mountSmallDisk(0))).to.match(
@@ -143,7 +148,7 @@ describe('directory lock', () => {
     try {
       execFileSync(unshare[0] ?? '', [...unshare.slice(1), 'true'], { stdio: 'ignore' });
     } catch {
-      // It takes root, and Linux.
+      // Namespaces require root on Linux.
       this.skip();
     }
     const mounted = join(home, 'mounted');

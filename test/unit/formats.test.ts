@@ -1,4 +1,6 @@
-/** Versions of what is stored: older ones are read, newer ones are refused, and who uses nothing new can go back. */
+/**
+ * Tests stored format versions: older ones are read, newer ones are rejected, and unused features allow a downgrade.
+ */
 import { expect } from 'chai';
 import { decodeEntryBatch, ENTRIES_VERSION, encodeEntryBatch, forEachEntry } from '../../node/raft/run.js';
 import { encodeFirstCommandEntry, encodeTickEntry } from '../../node/services/entry.js';

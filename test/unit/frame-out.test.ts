@@ -1,4 +1,4 @@
-/** Frames on the terminal: only what changed is written, and what is shown is always the last frame. */
+/** Tests painting frames to the terminal: only changed rows are written, and the newest frame is always shown. */
 import { EventEmitter } from 'node:events';
 import xterm from '@xterm/headless';
 import { expect } from 'chai';
@@ -6,7 +6,7 @@ import fc from 'fast-check';
 import { FrameWriter, type TerminalOutput } from '../../tui/terminal/frame-out.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 
-/** A terminal that remembers what was written to it. */
+/** A terminal that records everything written to it. */
 class FakeTerminal extends EventEmitter implements TerminalOutput {
   columns: number;
   rows: number;
@@ -43,7 +43,7 @@ function createFixture(columns?: number, rows?: number) {
   return { terminal, clock, out, paint };
 }
 
-/** What a real terminal shows after these bytes. */
+/** Returns the rows that a real terminal emulator displays after receiving `bytes`. */
 async function renderScreen(bytes: string, columns: number, rows: number): Promise<string[]> {
   const terminal = new xterm.Terminal({ cols: columns, rows, allowProposedApi: true });
   await new Promise<void>((done) => terminal.write(bytes, done));

@@ -1,4 +1,7 @@
-/** Frames: every cut of the stream gives the same bodies, limits hold before anything is kept, and no result is written to later. */
+/**
+ * Tests framing: any split of the stream decodes equally, limits apply before buffering, and results are never
+ * overwritten.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -12,7 +15,7 @@ const header = (length: number): Buffer => {
 };
 const frame = (body: Buffer): Buffer => Buffer.concat([header(body.length), body]);
 
-/** Pushes the chunks and gathers what comes out. */
+/** Pushes the chunks into a new decoder, and returns the decoded bodies and the last error. */
 function decodeChunks(chunks: readonly Buffer[], limit = 1000): { bodies: Buffer[]; fault: ConcordError | null } {
   const decoder = new FrameDecoder(limit);
   const bodies: Buffer[] = [];
@@ -21,7 +24,7 @@ function decodeChunks(chunks: readonly Buffer[], limit = 1000): { bodies: Buffer
   return { bodies, fault };
 }
 
-/** `bytes` cut into chunks of the given lengths, over and over. */
+/** Splits `bytes` into chunks, cycling through `lengths` for the chunk sizes. */
 function splitIntoChunks(bytes: Buffer, lengths: readonly number[]): Buffer[] {
   const chunks: Buffer[] = [];
   for (let at = 0, i = 0; at < bytes.length; i++) {
@@ -101,7 +104,7 @@ describe('frame decoder', () => {
         const decoded: Buffer[] = [];
         for (const chunk of splitIntoChunks(Buffer.concat(sent.map(frame)), [length])) {
           decoder.push(chunk, (body) => decoded.push(body));
-          // Sockets read the next one into the same memory.
+          // Sockets reuse this memory for the next chunk.
           chunk.fill(0);
         }
         expect(decoded).to.deep.equal(sent);

@@ -1,4 +1,4 @@
-/** When a leader waits for more commands before it proposes those that it has. */
+/** Tests when a leader waits for more commands before it proposes a batch. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { type LeaderLoad, ProposalBatcher } from '../../node/replicas/gathering.js';
@@ -6,7 +6,7 @@ import { type LeaderLoad, ProposalBatcher } from '../../node/replicas/gathering.
 describe('proposal batching', () => {
   let batcher: ProposalBatcher;
 
-  /** True when so many commands wait at that time. Otherwise they leave. */
+  /** Returns true if a batch of `commands` commands is delayed at time `now`. Otherwise proposes the batch. */
   function isDelayed(commands: number, now: number, others: Partial<LeaderLoad> = {}): boolean {
     const shouldWait = batcher.shouldWait(
       { commands, bytes: 100 * commands, inFlight: 0, isSyncing: false, ...others },
@@ -16,7 +16,7 @@ describe('proposal batching', () => {
     return shouldWait;
   }
 
-  /** 64 commands come at once, leave, and are answered at `now`, after `took_ms`. */
+  /** Simulates a batch of 64 commands that is proposed immediately and completes at `now`, after `took_ms`. */
   function completeBatch(now: number, took_ms = 0.5): void {
     expect(isDelayed(64, now - took_ms)).to.equal(false);
     batcher.onResponse(now);
@@ -76,7 +76,9 @@ describe('proposal batching', () => {
   });
 
   describe('backoff after a delay that gathered no more commands', () => {
-    /** Whether the first who asks again has to wait, round by round. `then`: what happens when he does. */
+    /**
+     * Returns, for each round, 1 if the first command was delayed and 0 otherwise. Calls `onDelay` after each delay.
+     */
     function runRounds(count: number, onDelay: (now: number) => void): number[] {
       return Array.from({ length: count }, (_, round) => {
         const now = 100 * (round + 1);

@@ -1,11 +1,11 @@
-/** The priority of the thread that writes the state. */
+/** Tests the scheduling priority of the thread that writes the state store. */
 import { expect } from 'chai';
 import { lowerThreadPriority } from '../../node/storage/store-orders.js';
 
 describe("priority of the state store's writer thread", () => {
   if (process.platform !== 'linux') return;
 
-  /** A system as it is for others than root. Gives the priority that the thread has at the end. */
+  /** Simulates a non-root process, which can only raise its niceness. Returns the thread's final niceness. */
   function finalNiceness(niceness: number, allowed = true): number {
     lowerThreadPriority({
       getPriority: () => niceness,

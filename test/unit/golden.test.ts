@@ -1,4 +1,6 @@
-/** The scripts in test/golden/raft: what the core does in the situations that matter, word for word. UPDATE=1 writes what it does now. */
+/**
+ * Runs the scripts in test/golden/raft against the Raft core and compares their traces. `UPDATE=1` rewrites the traces.
+ */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';

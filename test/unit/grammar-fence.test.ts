@@ -1,4 +1,6 @@
-/** The flag --fence: on every word that a group serves it travels with what is asked, on any other it is an error, never left out. */
+/**
+ * Tests the --fence flag: commands that a Raft group serves send it, and all others reject it instead of ignoring it.
+ */
 import { expect } from 'chai';
 import { isPrefixCommand } from '../../tui/grammar/ahead.js';
 import { joinShellArguments, parseCommand } from '../../tui/grammar/index.js';
@@ -12,7 +14,7 @@ import { createContext, type FakeCluster, type RecordedRequest } from './termina
 const fencesSentTo = ({ requests }: FakeCluster) =>
   requests.map(({ name, options }: RecordedRequest) => [name, options?.fence]);
 
-/** Runs a line and returns its reply. */
+/** Executes a command line and returns its reply. */
 const reply = (cluster: FakeCluster, line: string) =>
   executeLine(line, createContext(cluster), new AbortController().signal);
 
@@ -35,9 +37,9 @@ describe('--fence flag', () => {
   it('is accepted by every command that a Raft group serves, and rejected with an explanation by all others', () => {
     let acceptedCount = 0;
     for (const [name, command] of listCommands()) {
-      // The command behind it takes one, or does not.
+      // Skip prefix commands, because the command that follows the prefix decides whether --fence is supported.
       if (isPrefixCommand(command)) continue;
-      // A node is named at the very end.
+      // Remove a trailing @node, which must be the last token.
       for (const example of command.examples.map((item) => item.replace(/ @n\d$/, ''))) {
         const line = `${example} --fence build:118`;
         if (command.supportsFence === true) {

@@ -1,4 +1,4 @@
-/** What the grammar offers to whoever is typing: completion, signatures, help. */
+/** Tests the CLI's typing aids: tab completion, signatures and help. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { complete, formatUsage, help, parseCommand, usageForLine } from '../../tui/grammar/index.js';
@@ -7,7 +7,7 @@ import { failureOf } from './failure.js';
 
 const names = { nodes: ['n1', 'n2', 'n3'], groups: ['c', 's0'], heldLocks: ['build'] };
 
-/** The texts offered at the end of `line`, or at the cursor `|` in it. */
+/** Returns the completion candidates at the cursor `|` in `line`, or at the end if there is no `|`. */
 function completionsFor(line: string): string[] {
   const cursor = line.includes('|') ? line.indexOf('|') : line.length;
   return complete(line.replace('|', ''), cursor, names).candidates.map((candidate) => candidate.text);

@@ -1,4 +1,4 @@
-/** The words of locks as they are typed: several names, modes, fences, permits. */
+/** Tests parsing of the CLI's lock commands: multiple locks, modes, fences and semaphore permits. */
 import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../protocol/services/locks.js';
@@ -7,12 +7,12 @@ import { failureOf } from './failure.js';
 
 const names = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };
 
-/** A command without the line it was typed as. */
+/** Parses a command line and blanks its source text, so that different spellings can be compared. */
 function parseWithoutSource(line: string): object {
   return { ...parseCommand(line), line: '' };
 }
 
-/** [code, position] of the error of a line. */
+/** Returns the [code, position] of the parse error for `line`. */
 function parseErrorOf(line: string): unknown[] {
   const error = failureOf(() => parseCommand(line));
   return [error.code, error.details['position']];

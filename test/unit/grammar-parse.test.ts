@@ -1,16 +1,16 @@
-/** Lines into commands: both forms, flags, nodes, and errors that say where. */
+/** Tests parsing of command lines: shell and call syntax, flags, @node, and error positions. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ConcordError } from '../../protocol/errors.js';
 import { isBlankLine, joinShellArguments, LINE_BYTES_MAX, parseCommand } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 
-/** A command without the line it was typed as. */
+/** Parses a command line and blanks its source text, so that different spellings can be compared. */
 function parseWithoutSource(line: string): object {
   return { ...parseCommand(line), line: '' };
 }
 
-/** [code, position] of the error of a line. */
+/** Returns the [code, position] of the parse error for `line`. */
 function parseErrorOf(line: string): unknown[] {
   const error = failureOf(() => parseCommand(line));
   const { position } = error.details;
@@ -143,7 +143,7 @@ describe('command line parser', () => {
     expect(message('acquire')).to.match(/^missing argument <lock>; usage: acquire lock\.\.\./);
     expect(message('ack')).to.match(/^missing argument <receipt>; usage: ack receipt\.\.\./);
     expect(message('redrive jobs al')).to.equal('n must be an integer of at least 1 or all, got "al"');
-    // Nobody is asked whether something without a name may be destroyed.
+    // The missing ID is reported while parsing, so that the user is not asked to confirm an incomplete command.
     expect(message('queue jobs remove --yes')).to.equal('remove needs a message ID, as listed by `peek`');
   });
 

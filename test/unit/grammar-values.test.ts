@@ -1,10 +1,10 @@
-/** How tokens become values, and values text. */
+/** Tests how the CLI parses tokens into values, and formats values as text. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { formatValue, parseCommand, toJson } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 
-/** The value that `text` is as the argument of enqueue, in both forms. */
+/** Parses `text` as the argument of enqueue, and asserts that shell and call syntax agree. */
 function parseValue(text: string): unknown {
   const plain = parseCommand(`enqueue ${text}`);
   const call = parseCommand(`enqueue(${text})`);

@@ -1,4 +1,4 @@
-/** Locks of a make-believe cluster for tests of words: everything is granted, unless a test says otherwise, and lost when a test says so. */
+/** Fake locks for tests of CLI commands. Every acquire succeeds, unless a test injects a rejection or a lock loss. */
 import type {
   AcquireOptions,
   CallOptions,
@@ -9,10 +9,10 @@ import type {
 } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 
-/** What every answer comes with. */
+/** The response metadata that every call reports. */
 const RESPONSE_METADATA = { value: null, node: 'n1', group: 'c', term: 3, index: 118, ms: 2 };
 
-/** A hold of a lock. */
+/** A fake handle for one held lock. */
 export class GrantedLock implements Lock {
   readonly name: string;
   mode: LockMode;
@@ -49,7 +49,7 @@ export class GrantedLock implements Lock {
     this.token += 1;
   }
 
-  /** The cluster takes it away. */
+  /** Simulates losing the lock: marks it as lost and aborts its signal. */
   lose(): void {
     this.state = 'lost';
     this.#lost.abort(new ConcordError('LOCK_LOST', `${this.name} is lost`));
@@ -60,14 +60,14 @@ export class GrantedLock implements Lock {
   }
 }
 
-/** One owner of locks, and what was asked of it. */
+/** A fake lock owner that grants every request and records all calls. */
 export class GrantedLocks implements LockContext {
   readonly owner = 1;
   readonly held: GrantedLock[] = [];
   readonly calls: { readonly what: string; readonly lock: unknown; readonly options: object | undefined }[] = [];
-  /** Thrown by the next acquire. */
+  /** If set, the next acquire throws this error. */
   nextError: ConcordError | undefined;
-  /** What acquire waits for. */
+  /** Every acquire waits for this promise before it grants the lock. */
   grantGate: Promise<void> = Promise.resolve();
   readonly #listeners = new Set<(event: LockNews) => void>();
 
@@ -95,7 +95,7 @@ export class GrantedLocks implements LockContext {
     return () => this.#listeners.delete(listener);
   }
 
-  /** A lock is lost, and everybody is told why. */
+  /** Marks a held lock as lost, and sends a lock event to all listeners. */
   lose(name: string, kind: LockNews['kind'] = 'revoked', owner = this.owner): void {
     const lock = this.held.find((item) => item.name === name && item.state === 'held');
     lock?.lose();

@@ -1,11 +1,11 @@
-/** Greetings for tests of connections: a hello and a welcome that are taken, but for what a test changes. */
+/** Valid hello and welcome messages for connection tests, with optional overrides. */
 import { LIMITS } from '../../protocol/limits.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 
-/** Where the node of these tests listens. */
+/** The address on which the test node listens. */
 export const ADDRESS = 'n1:7101';
 
-/** The hello of a client. */
+/** Builds a valid hello from a client. */
 export function hello(overrides: Partial<MessageOf<'hello'>> = {}): MessageOf<'hello'> {
   return {
     kind: 'hello',
@@ -25,7 +25,7 @@ export function hello(overrides: Partial<MessageOf<'hello'>> = {}): MessageOf<'h
   };
 }
 
-/** The welcome of node n1. */
+/** Builds a valid welcome from node n1. */
 export function welcome(overrides: Partial<MessageOf<'welcome'>> = {}): MessageOf<'welcome'> {
   return {
     kind: 'welcome',

@@ -1,4 +1,6 @@
-/** The state machine of a group: commands run once whatever is sent again, dead sessions stay dead, replicas stay alike. */
+/**
+ * Tests a Raft group's state machine: retries are deduplicated, ended sessions stay ended, and replicas stay identical.
+ */
 import { expect } from 'chai';
 import {
   ENTRY_KINDS,

@@ -1,4 +1,6 @@
-/** Who leads a shard takes it where the map wants it, and says so when it is there, though nothing else happens meanwhile. */
+/**
+ * Tests that a shard's leader moves the shard to the nodes in the cluster map and reports completion, even when idle.
+ */
 import { expect } from 'chai';
 import { ShardMover } from '../../node/placement/group-mover.js';
 import type { Configuration, Members } from '../../node/raft/types.js';
@@ -33,7 +35,7 @@ describe("shard move on the shard's leader", () => {
       refreshMap: (done) => done(true),
       reportSettled: (shards) => reports.push(shards),
     });
-    /** Turns come when they are due, and for no other reason. */
+    /** Runs the mover only at its own deadline, as on a node with no other activity. */
     const runAtDeadline = () => {
       const due = mover.deadline();
       if (due < Number.POSITIVE_INFINITY) mover.onIterationEnd(due);

@@ -1,4 +1,7 @@
-/** The groups of a few nodes with messages and saves that arrive at once, unless a test holds them back: for tests of a node's parts. */
+/**
+ * Runs the Raft groups of a few nodes for unit tests. Messages and writes complete immediately unless a test blocks
+ * them.
+ */
 
 import type { RecoveredEntryBatch } from '../../node/groups/group-core.js';
 import { Groups } from '../../node/groups/groups.js';
@@ -15,12 +18,12 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 import { seededRandom } from '../simulation/time.js';
 import { commandEnvelope } from './replica.js';
 
-/** Simulated time goes in steps of this, ms. */
+/** Granularity of simulated time. */
 const STEP_MS = 10;
-/** Longer than any election takes, ms. */
+/** Upper bound on the duration of an election. */
 const ELECTION_MS_MAX = 20_000;
 
-/** A client that writes down what it is told. */
+/** A fake client that records the responses and pushed messages that it receives. */
 export class RecordingClient implements Client {
   static #count = 0;
   readonly number = ++RecordingClient.#count;
@@ -45,7 +48,7 @@ export class RecordingClient implements Client {
 
   traceOf(): undefined {}
 
-  /** The answers by correlation: 'pending', a code, or the value. */
+  /** The responses by correlation ID: 'pending', an error code or the result value. */
   get outcomes(): Record<number, unknown> {
     return Object.fromEntries(
       this.responses.map((message) => [(message as { correlation: number }).correlation, outcomeOf(message)]),
@@ -76,15 +79,15 @@ export class GroupsFixture {
   now = 1000;
   readonly nodes = new Map<string, Groups>();
   readonly #reads = new Map<string, ReadHandler>();
-  /** "n1/c": what that replica saves does not become durable. */
+  /** Replicas, such as "n1/c", whose writes never become durable. */
   readonly stalled = new Set<string>();
-  /** "n1/c": that replica hears nothing. */
+  /** Replicas, such as "n1/c", that receive no messages. */
   readonly unreachable = new Set<string>();
-  /** The newest version of entries that n3 understands: it tells no dates yet. */
+  /** The newest entry version that n3 supports. The default, 2, has no wall-clock timestamps. */
   supportedVersion = 2;
-  /** What time it is by the clocks of a majority, ms since 1970; 0: nobody knows. */
+  /** Wall-clock time according to a majority of nodes, in ms since 1970, or 0 if it is unknown. */
   wallTime = (): number | undefined => 0;
-  /** Done once a turn, as a node's watchers are. */
+  /** Called once per loop iteration, like a node's background tasks. */
   onIteration: () => void = () => {};
   #tasks: (() => void)[] = [];
 
@@ -134,7 +137,7 @@ export class GroupsFixture {
     return groups;
   }
 
-  /** What answers reads and keepalives at a node. */
+  /** Returns the node's handler for reads and keepalives. */
   reads(id: string): ReadHandler {
     const reportException = (_: string, error: unknown) => {
       throw error;
@@ -162,7 +165,6 @@ export class GroupsFixture {
       : new ConcordError('NOT_LEADER', `${leader} leads`, { details: { leader, address: `${leader}:1` } });
   }
 
-  /** Lets time pass. */
   advance(ms: number): void {
     for (const end = this.now + ms; this.now < end; ) {
       this.now += STEP_MS;
@@ -171,20 +173,19 @@ export class GroupsFixture {
     }
   }
 
-  /** Time passes in which no node runs: they stood still. */
+  /** Advances the clock in one jump, as if all nodes were paused for `ms`. */
   pauseAll(ms: number): void {
     this.now += ms;
     for (const groups of this.nodes.values()) groups.multiRaft.tick(this.now);
     this.runUntilIdle();
   }
 
-  /** Lets time pass until the condition holds. */
   runUntil(condition: () => boolean, limit_ms = ELECTION_MS_MAX): void {
     for (const end = this.now + limit_ms; !condition(); this.advance(STEP_MS))
       if (this.now >= end) throw new Error(`condition not met within ${limit_ms} ms: ${condition}`);
   }
 
-  /** Makes `id` the leader of a group, settled. */
+  /** Makes node `id` the leader of the Raft group and waits until its leadership is settled. */
   makeLeader(id: string, group: string): void {
     const isLeader = (node: string) => this.replica(node, group).raft.isEstablishedLeader;
     this.runUntil(() => [...this.nodes.keys()].some(isLeader));
@@ -193,7 +194,7 @@ export class GroupsFixture {
     this.runUntil(() => isLeader(id));
   }
 
-  /** Who waits for what is proposed now. */
+  /** Creates the waiter that routes a proposal's outcome to `client`. */
   createWaiter(client: Client, correlation: number, session: number): CommandWaiter {
     const reject = (error: ConcordError) => sendFailure(client, correlation, error);
     return { client, correlation, session, operation: 0, arrivedAt: this.now, reject };
@@ -207,7 +208,7 @@ export class GroupsFixture {
     return client.outcomes[1] as number;
   }
 
-  /** Opens many sessions at once. */
+  /** Opens `count` sessions in one loop iteration and returns their IDs. */
   openSessions(id: string, count: number, ttl_ms = 10_000): number[] {
     const client = new RecordingClient();
     for (let i = 0; i < count; i++) this.#openSession(id, ttl_ms, client, i);
@@ -220,7 +221,7 @@ export class GroupsFixture {
     this.replica(id, 'c').propose(toProposal(entry), this.createWaiter(client, correlation, 0));
   }
 
-  /** Everything that can happen now happens. */
+  /** Runs loop iterations on all nodes until no work is left, without advancing time. */
   runUntilIdle(): void {
     for (let hasProgress = true; hasProgress; ) {
       hasProgress = false;
@@ -252,7 +253,7 @@ export class GroupsFixture {
   #deliver(from: string, to: string, message: PeerMessage): void {
     const isReachable = (group: string) => !this.unreachable.has(`${to}/${group}`);
     let delivered = message;
-    // A group that was not heard does not follow.
+    // An unreachable replica missed the heartbeat, so the reply lists its Raft group as not following.
     const missed = [...this.unreachable].flatMap((replica): [string, number][] =>
       replica.startsWith(`${from}/`) ? [[replica.slice(from.length + 1), 0]] : [],
     );

@@ -1,4 +1,4 @@
-/** SHA-256 that goes on from a state that was written down. */
+/** Tests the SHA-256 implementation that can resume from a saved state. */
 import { createHash } from 'node:crypto';
 import { expect } from 'chai';
 import fc from 'fast-check';

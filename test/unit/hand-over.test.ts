@@ -1,10 +1,10 @@
-/** To whom a node that stops hands the groups that it leads. */
+/** Tests which member a stopping node transfers its leaderships to. */
 import { expect } from 'chai';
 import { GroupsFixture } from './groups-world.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
 
-/** Who leads `c` after n1 has handed it over, while those nodes are about to stop as well. */
+/** Returns the leader of Raft group `c` after n1 transfers leadership while the `stopping` nodes also shut down. */
 function leaderAfterTransfer(...stopping: readonly string[]): string | undefined {
   const fixture = new GroupsFixture(NODE_IDS);
   fixture.makeLeader('n1', 'c');

@@ -1,4 +1,4 @@
-/** Values that are written and read by hand: what the codec would have made of them. */
+/** Tests that the hand-written value encoders and decoders agree with the general codec. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { readBytes, readInteger, writeInteger, writeMessage } from '../../node/services/values.js';

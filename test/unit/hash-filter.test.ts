@@ -1,4 +1,7 @@
-/** What says which chunks of files have to stay: it may keep too many, never too few. */
+/**
+ * Tests the filters that protect file chunks from garbage collection. They allow false positives, but no false
+ * negatives.
+ */
 import { expect } from 'chai';
 import { BloomFilter } from '../../node/files/hash-filter.js';
 import { GracePeriods } from '../../node/files/touched.js';

@@ -1,4 +1,4 @@
-/** The ring of nodes: the same for everybody, even enough, and calm when nodes come and go. */
+/** Tests that the consistent-hash ring is deterministic, balanced, and stable when nodes join or leave. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { createHashRing, nodesAfter, ringPositionOf } from '../../node/shards/ring.js';

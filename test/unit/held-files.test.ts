@@ -1,4 +1,7 @@
-/** Files that hold everything back until a sync: they keep all promises of files, and a process that is killed leaves what was synced. */
+/**
+ * Tests the file system that buffers all changes until a sync. It must satisfy the `FileSystem` contract, and a killed
+ * process must leave only synced data.
+ */
 import { spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -41,7 +44,7 @@ describe('file system that buffers changes until a sync', () => {
   const remove = (path: string) => toPromise<void>((done) => files.remove(pathOf(path), done));
   const close = (file: File) => toPromise<void>((done) => file.close(done));
   const makeDirectory = (path: string) => toPromise<void>((done) => files.makeFolder(pathOf(path), done));
-  /** What the next process will find. */
+  /** Reads the file from the real disk, as the next process would. */
   const readFromDisk = (path: string) => readFileSync(pathOf(path), 'utf8');
   const namesOnDisk = (path = '') => readdirSync(pathOf(path)).sort();
 

@@ -1,10 +1,10 @@
-/** What a terminal does when the keeper that it is attached to ends: it goes on with the next one. */
+/** Tests that the CLI attaches to the next supervisor when its current supervisor exits. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { ReconnectingSupervisor } from '../../tui/cluster/held-keeper.js';
 import type { AttachedSupervisor, LocalNode, NodeAction } from '../../tui/cluster/types.js';
 
-/** A keeper of one node that ends when a test says so. */
+/** A fake supervisor of one node, which a test can kill. */
 class FakeSupervisor implements AttachedSupervisor {
   readonly cluster = 'local';
   isDisconnected = false;

@@ -1,4 +1,6 @@
-/** A process for held-files.test.ts: writes, syncs some of it, says so, and waits to be killed. */
+/**
+ * Child process for the test of buffered writes. It writes files, syncs some, prints "written" and waits to be killed.
+ */
 import { join } from 'node:path';
 import { createVolatileFiles } from '../../node/faults/held-files.js';
 import type { File } from '../../node/world/world.js';

@@ -1,9 +1,9 @@
-/** Histograms of a node: quantiles close to the exact ones, exact counts and sums, bounds that hold what they say. */
+/** Tests a node's histograms: approximate quantiles, and exact counts, sums and buckets. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 
-/** Whole numbers of every magnitude. */
+/** Integers of every magnitude. */
 const values = fc.array(
   fc.oneof(
     fc.nat(20),
@@ -20,7 +20,7 @@ function histogramOf(samples: readonly number[]): Histogram {
   return histogram;
 }
 
-/** The least value that a fraction `q` of all, and at least one, does not exceed. */
+/** Returns the exact quantile: the smallest sample that is at least as large as a fraction `q` of the samples. */
 function exactQuantile(samples: readonly number[], q: number): number {
   const sorted = [...samples].sort((a, b) => a - b);
   return sorted[Math.max(1, Math.ceil(q * sorted.length)) - 1] ?? 0;

@@ -1,4 +1,4 @@
-/** The lines typed in earlier sessions: kept in order, bounded, for their owner only. */
+/** Tests the command history file: order, size limit and owner-only permissions. */
 import { mkdtemp, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ describe('command history file', () => {
   });
   afterEach(() => rm(directory, { recursive: true }));
 
-  /** The lines of the file once `last` is among them. */
+  /** Polls the file until its final line is `last`, and returns all its lines. */
   async function waitForLastLine(file: string, last: string): Promise<string[]> {
     for (;;) {
       const lines = (await readFile(file, 'utf8').catch(() => '')).trimEnd().split('\n');

@@ -1,4 +1,6 @@
-/** Commands, appends and their replies, written and read by hand: byte for byte and field for field what codec and catalogue make of them. */
+/**
+ * Tests that the hand-written encoding of commands, appends and their replies matches the general codec and the schema.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { decode } from '../../protocol/codec.js';
@@ -77,14 +79,14 @@ const fastPathMessage: fc.Arbitrary<Message> = fc.oneof(
 
 const APPEND = { kind: 'append' as const, group: 's0', term: 1, previousIndex: 1, previousTerm: 1, commit: 1 };
 
-/** The bodies of the frames that a writer has gathered. */
+/** Returns the bodies of the frames that the writer has buffered. */
 function bodiesOf(writer: FrameWriter): Buffer[] {
   const bodies: Buffer[] = [];
   new FrameDecoder(LIMITS.frame_bytes_max).push(writer.take() ?? Buffer.alloc(0), (body) => bodies.push(body));
   return bodies;
 }
 
-/** What the general way makes of the bytes. */
+/** Decodes with the general codec. Returns undefined if the bytes are invalid. */
 function decodeWithCodec(bytes: Buffer): Message | undefined {
   try {
     return messageFromArray(decode(bytes));
@@ -122,7 +124,7 @@ describe('fast-path message encoding', () => {
         const bytes = Buffer.concat([padding, body, padding]);
         const plain = message.kind === 'cache_read' || message.kind === 'append_reply' ? message : undefined;
         expect(decodeInPlace(bytes, padding.length, padding.length + body.length)).to.deep.equal(plain);
-        // Bytes behind the end are none of its own.
+        // The decoder must not read past the given end offset.
         if (body.length > 1)
           expect(decodeInPlace(bytes, padding.length, padding.length + body.length - 1)).to.equal(undefined);
       }),

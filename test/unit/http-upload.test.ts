@@ -1,4 +1,7 @@
-/** What an HTTP server receives, put as a file: whatever comes of it, the server can answer, and the connection goes on. */
+/**
+ * Tests an HTTP request body as the source of a file. Whatever the outcome, the server can respond and reuse the
+ * connection.
+ */
 import { once } from 'node:events';
 import { Agent, createServer, request, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -8,7 +11,7 @@ import { openSource, readFirstChunk } from '../../protocol/client/files/chunks.j
 describe('HTTP request body as a file source', () => {
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   let server: Server;
-  /** What the server does with an upload: its status. */
+  /** The server's upload handler. Returns the HTTP status. */
   let handleUpload: (source: Awaited<ReturnType<typeof openSource>>) => Promise<number>;
   let connections = 0;
 

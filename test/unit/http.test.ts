@@ -1,4 +1,4 @@
-/** What a node says by HTTP: the text for Prometheus, whether it is ready, and the port on which it says so. */
+/** Tests a node's HTTP endpoints: Prometheus metrics, liveness and readiness. */
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';

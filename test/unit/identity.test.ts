@@ -1,4 +1,4 @@
-/** The identity of a node: replaced whole or not at all, and refused when it cannot be trusted. */
+/** Tests that a node's identity file is replaced atomically, and is rejected if it is corrupt. */
 import { expect } from 'chai';
 import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../node/startup/own-identity.js';
 import { StorageError } from '../../node/storage/errors.js';
@@ -33,7 +33,7 @@ describe('node identity file', () => {
     mount(new SimulatedDisk(time));
   });
 
-  /** A disk with an empty data folder. */
+  /** Mounts the disk and creates an empty data directory on it. */
   function mount(empty: SimulatedDisk): void {
     disk = empty;
     files = disk.mount();
@@ -73,7 +73,7 @@ describe('node identity file', () => {
     return outcome;
   }
 
-  /** Puts any bytes where the identity stands. */
+  /** Writes arbitrary text to the path of the identity file. */
   function writeRaw(text: string): void {
     files.makeFolder(DIRECTORY, () => {});
     files.open(PATH, { create: true }, (_, file) => file.write(0, Buffer.from(text), () => {}));

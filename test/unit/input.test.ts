@@ -1,4 +1,4 @@
-/** What keys do to the screen, from the first letter to the reply. */
+/** Tests keyboard input in the TUI, from the first keystroke to the command's reply. */
 import { expect } from 'chai';
 import { InputHandler } from '../../tui/input.js';
 import { CommandRunner, type ScreenStore } from '../../tui/runner.js';
@@ -24,13 +24,13 @@ const [CTRL_A, CTRL_C, CTRL_D, CTRL_O, CTRL_R, CTRL_U, BACKSPACE] = [
 ];
 const paste = (text: string) => `\u001b[200~${text}\u001b[201~`;
 
-/** A person at the keyboard. Lines that begin with `wait` run until they are given up or finished. */
+/** Simulates a user at the keyboard. Commands that start with `wait` run until they are cancelled or finished. */
 class TuiDriver {
   readonly executed: string[] = [];
   readonly savedHistory: string[] = [];
   readonly copied: string[] = [];
   exitCount = 0;
-  /** The nodes that stop when the terminal leaves. */
+  /** The nodes that stop when the TUI exits. */
   nodesToStop: readonly string[] = [];
   readonly #finishers: (() => void)[] = [];
   readonly recording = new Recording();
@@ -80,7 +80,7 @@ class TuiDriver {
     this.store.dispatch({ kind: 'edit', command: { do: 'load', history } });
   }
 
-  /** Types, and lets everything happen that follows by itself. */
+  /** Types each text and waits for the resulting asynchronous work. */
   async type(...texts: string[]): Promise<this> {
     for (const text of texts) {
       const reader = new KeyReader();
@@ -90,7 +90,7 @@ class TuiDriver {
     return this;
   }
 
-  /** Ends the oldest command that waits. */
+  /** Completes the oldest pending `wait` command. */
   async finishCommand(): Promise<this> {
     this.#finishers.shift()?.();
     await new Promise(setImmediate);
@@ -190,7 +190,7 @@ describe('queued TUI commands', () => {
 describe('rewind with F9', () => {
   const [F9, LEFT, RIGHT, HOME, END] = ['\u001b[20~', '\u001b[D', '\u001b[C', '\u001b[H', '\u001b[F'];
 
-  /** Ten seconds in which n1 comes and goes. */
+  /** Returns a TUI with a half-typed line and ten seconds of recording, with events at seconds 4 and 6. */
   async function tuiWithRecording(): Promise<TuiDriver> {
     const tui = await new TuiDriver().type('half a line');
     const emitWarning = (text: string) =>

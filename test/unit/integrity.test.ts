@@ -1,4 +1,4 @@
-/** The decisions behind replica comparison and skipped entries, and how `health` describes them. */
+/** Tests the decisions behind replica comparison and skipped entries, and how `health` describes them. */
 import { expect } from 'chai';
 import { SkippedEntries } from '../../node/integrity/skipped-entries.js';
 import { compareDigests, replicaToRebuild, updateDifference } from '../../node/integrity/verdict.js';
@@ -12,7 +12,9 @@ import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
 import { integrityProblems } from '../../tui/session/integrity.js';
 
 describe('replica comparison result', () => {
-  /** One character for each of n1, n2, ...: the hash of its only table, or `-` if it is absent. */
+  /**
+   * `hashes` has one character for each of n1, n2, ...: the hash of the replica's only table, or `-` if it is absent.
+   */
   function compare(hashes: string, learners: readonly string[] = []) {
     const ids = [...hashes].map((_, i) => `n${i + 1}`);
     const digests = ids.flatMap((id, i) => (hashes[i] === '-' ? [] : [[id, [['table', hashes.charAt(i)]]] as const]));

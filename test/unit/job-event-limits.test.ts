@@ -1,4 +1,6 @@
-/** Limits on the responses and the work that job events cause in one entry, before and after the rules switch. */
+/**
+ * Tests the limits on the responses and work that job events cause in one log entry, under the old and the v4 rules.
+ */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
@@ -41,7 +43,7 @@ function finishWithResult({ ask, run }: Shard, bytes: number): ApplyResult {
   return run(ANN, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
 }
 
-/** [number of the last event, events missed, events returned] */
+/** Returns [number of the last event, count of missed events, count of returned events]. */
 function listen({ ask }: Shard, after: number, limit: number): number[] {
   const [last, missed, events] = ask(LISTENER, 'queue.listen', [after, limit, 0]) as [number, number, unknown[]];
   return [last, missed, events.length];
@@ -51,7 +53,9 @@ function addListeners({ ask }: Shard, count: number): void {
   for (let i = 0; i < count; i++) expect(ask(LISTENER + i, 'queue.listen', [0, 1000, 5000])).to.equal('PENDING');
 }
 
-/** How many listeners the given entry answered, and each tick that is due after it. */
+/**
+ * Returns the number of listeners that got a response from the entry `first`, and from each tick that is due after it.
+ */
 function responsesPerEntry(replica: TestReplica, first: ApplyResult): number[] {
   const counts = [first.settled.length];
   while (replica.machine.deadline() <= replica.time) counts.push(replica.advance(0).settled.length);

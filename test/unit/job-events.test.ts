@@ -1,4 +1,4 @@
-/** What becomes of jobs: kept by queues that are told to, and told to those who listen, each event once. */
+/** Tests job events: queues with a retention period store them, and listeners receive each event once. */
 import { expect } from 'chai';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
@@ -16,7 +16,7 @@ import { loadRows, rowsOf } from './strict-tables.js';
 import { ANN, BEN, createQueueShard, PRODUCER } from './work-shard.js';
 
 const HOUR_MS = 3_600_000;
-/** The session of whoever listens. */
+/** Session ID of the event listener. */
 const LISTENER = 14;
 
 describe('job events and results', () => {
@@ -134,7 +134,9 @@ describe('job events and results', () => {
   });
 
   describe('in the client library', () => {
-    /** A client over that shard: its commands wait there. `lose`: the next answers to those who listen are lost. */
+    /**
+     * Connects a client directly to a shard's state machine. `lose(n)` drops the next `n` responses to the listener.
+     */
     function createClient() {
       const jobs = shardWithRetention();
       const waiting = new Map<number, { resolve(value: unknown): void }>();
@@ -182,7 +184,7 @@ describe('job events and results', () => {
         lose: (count: number) => {
           responsesToDrop = count;
         },
-        /** Does a job, and lets those who listen hear of it. */
+        /** Runs one job to completion and delivers its event to the listeners. */
         async work(id: number, result: unknown) {
           jobs.produce(id);
           jobs.consume(ANN);

@@ -1,4 +1,7 @@
-/** Removal, purge, expiry and redrive of jobs in the state machine: events, message groups, deduplication and counts. */
+/**
+ * Tests removal, purge, expiry and redrive of jobs in the state machine: events, message groups, deduplication and
+ * counts.
+ */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';
@@ -38,7 +41,7 @@ function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
       ask(PRODUCER, 'queue.line', [group, new Array(count).fill([encode(0), 0, priority, '', 0])]),
     idsIn: (state: (typeof MESSAGE_STATES)[number]) =>
       (replica.query('queue.peek', [state, 9, 0, 1000], 'jobs') as number[][]).map(([id]) => id),
-    /** Completes `count` jobs in a queue that keeps events, each with a result of `bytes`. */
+    /** Completes `count` jobs, each with a result of `bytes` bytes, in a queue that retains events. */
     complete(name: string, count: number, bytes = 0) {
       ask(PRODUCER, 'queue.keep', [HOUR_MS], name);
       for (let i = 0; i < count; i++) {

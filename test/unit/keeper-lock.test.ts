@@ -1,4 +1,4 @@
-/** What a terminal learns about the keeper of a folder, wherever that runs and whatever the folder is called there. */
+/** Tests how the CLI detects the supervisor of a data directory, also across containers and directory renames. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { expectRejection } from '../integration/local-cluster.js';
 
 const LOCK_MODULE_URL = new URL('../../tui/cluster/lock.js', import.meta.url).href;
 
-/** A keeper that does nothing but have the folder which its command line names last. */
+/** Script of a stub supervisor that only locks the directory in its last argument. */
 const SUPERVISOR_SCRIPT = `
   const { takeLock } = await import('${LOCK_MODULE_URL}');
   console.log(await takeLock(process.argv.at(-1), '/socket'));
@@ -73,7 +73,7 @@ describe('supervisor lock on a data directory', () => {
     try {
       execFileSync(UNSHARE_COMMAND[0] ?? '', [...UNSHARE_COMMAND.slice(1), 'true'], { stdio: 'ignore' });
     } catch {
-      // It takes root, and Linux.
+      // `unshare` requires Linux and root.
       this.skip();
     }
     await start(...UNSHARE_COMMAND);

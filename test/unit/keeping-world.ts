@@ -1,4 +1,7 @@
-/** What surrounds the memory that caches of nodes have for each other, where a test says nothing else: all is well, and nothing comes of anything. */
+/**
+ * Default dependencies of `BackupReplication` for tests: every check reports a healthy cluster, and every action is a
+ * no-op.
+ */
 import type { BackupReplication } from '../../node/cache/keeping.js';
 
 type Host = ConstructorParameters<typeof BackupReplication>[0];

@@ -1,4 +1,4 @@
-/** The tokenizer of the keyboard: what bytes mean, wherever they are cut. */
+/** Tests the keyboard input tokenizer, with input split at any byte, and the key bindings. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { findKeyAction, formatKey, KEY_BINDINGS } from '../../tui/keys.js';
@@ -7,7 +7,7 @@ import { KeyReader, PASTE_BYTES_MAX } from '../../tui/terminal/keys.js';
 
 const ESC = '\u001b';
 
-/** Events in short: text as it is, keys in angle brackets, pastes in braces. */
+/** Formats events compactly: text unchanged, keys in angle brackets, pastes in braces. */
 function formatEvents(events: readonly KeyEvent[]): string {
   return events
     .map((event) => {

@@ -1,4 +1,6 @@
-/** Lanes: each number runs once and in order, its reply is kept until it is confirmed, and what is kept has a limit. */
+/**
+ * Tests lanes: each sequence number runs once and in order, and its response is cached, within limits, until confirmed.
+ */
 import { serialize } from 'node:v8';
 import { expect } from 'chai';
 import fc from 'fast-check';
@@ -16,7 +18,7 @@ import { loadRows, rowsOf } from './strict-tables.js';
 
 const SESSION = 7;
 
-/** Lanes with one session, whose commands all come to the value that the test names. */
+/** Creates lanes with helpers for one session. The test supplies the outcome of each command. */
 function setUpLanes(limits: Partial<LaneLimits> = {}) {
   const tables = new Tables();
   const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits });
@@ -24,7 +26,7 @@ function setUpLanes(limits: Partial<LaneLimits> = {}) {
   return {
     tables,
     lanes,
-    /** Sends number n; what it comes to if it runs is given. */
+    /** Submits sequence number `n`. If the command runs, `outcome` is its result. */
     send(n: number, outcome: Outcome, { confirmed = 0, frees = false, session = SESSION } = {}): unknown {
       const lane = laneOf(session);
       const cached = lanes.admit(lane, n, confirmed, frees);
@@ -238,7 +240,7 @@ describe('lanes (command sequencing and deduplication)', () => {
 });
 
 describe('accounted size of cached errors', () => {
-  /** One message for each string format of MessagePack that a refusal can have. */
+  /** One error message for each MessagePack string format that an error response can use. */
   const MESSAGES = ['', 'short', 'é'.repeat(100), 'x'.repeat(400)];
   const sizeOf = (lanes: Lanes) => lanes.resourceUsage().lane_bytes?.held;
 
@@ -301,7 +303,7 @@ describe('ring buffer of cached responses', () => {
     ),
     { maxLength: 300, size: 'max' },
   );
-  /** Lane numbers begin where 32 bits end, too. */
+  /** Starting sequence numbers, including values near the 32-bit boundaries. */
   const startSequence = fc.constantFrom(0, 5, 2 ** 31 - 3, 2 ** 32 - 3, 2 ** 40);
 
   it('matches a plain list of records under random appends, drops and serialization round trips', () => {

@@ -1,4 +1,4 @@
-/** A keeper tells each terminal whether the nodes stop when it leaves. */
+/** Tests that the supervisor notifies each attached CLI of whether the nodes stop when that CLI exits. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -38,7 +38,7 @@ describe('last CLI attached to a supervisor', () => {
     return supervisor;
   }
 
-  /** Resolves once the keeper says so. */
+  /** Resolves once the supervisor reports the given value of `last`. */
   function waitForLast(supervisor: AttachedSupervisor, last: boolean): Promise<void> {
     return new Promise((resolve) => {
       const check = () => {

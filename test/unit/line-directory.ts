@@ -1,11 +1,11 @@
-/** The plainest shard that grants lines: what its log entries do to the rows, one key like the other. */
+/** A minimal fake shard that grants cache lines. It models the effect of log entries on each key's row. */
 import type { LineGrant, TakeMode } from '../../protocol/client/cache/actions.js';
 
-/** A value on its way to or from the shard. */
+/** A versioned value that a cache sends to the shard or receives from it. */
 export interface VersionedValue {
   readonly value: Buffer | null;
   readonly version: number;
-  /** 0: never. */
+  /** Remaining TTL, or 0 if the value never expires. */
   readonly expire_left_ms: number;
 }
 
@@ -19,16 +19,16 @@ interface Row {
   value: Buffer | null;
   version: number;
   expires_at_ms: number;
-  /** Grants by session. */
+  /** Grant IDs by session ID. */
   holders: Map<number, number>;
   isOwned: boolean;
   backup: number;
-  /** The owner's session is over, and its backup has not answered for it. */
+  /** True if the owner's session has ended and its backup replica has not recovered the cache line yet. */
   isOrphan: boolean;
   waiting: TakeRequest[];
 }
 
-/** What it tells a session, in no order that could be relied on. */
+/** A message from the shard to a session. Delivery order is not guaranteed. */
 export type ShardMessage =
   | { readonly kind: 'grant'; readonly key: string; readonly grant: LineGrant }
   | { readonly kind: 'recall'; readonly key: string; readonly grant: number; readonly to: 'S' | 'I' }
@@ -39,16 +39,16 @@ export type ShardMessage =
       readonly version: number;
       readonly backup: number;
     }
-  /** It is not granted; or the shard could not say in time. */
+  /** The shard rejected the request, or the request timed out. */
   | { readonly kind: 'refused' | 'unanswered'; readonly key: string };
 
 export class FakeCacheShard {
   readonly rows = new Map<string, Row>();
-  /** Commands there have been, by kind. */
+  /** Number of commands received, by kind. */
   readonly commands = { take: 0, give: 0 };
   readonly #notify: (session: number, message: ShardMessage) => void;
   readonly #endedSessions = new Set<number>();
-  /** Caches that may have copies of one line. */
+  /** Maximum number of caches that can share one cache line. */
   readonly #sharers_max: number;
   #index = 0;
   now_ms = 0;
@@ -112,13 +112,16 @@ export class FakeCacheShard {
     this.#serve(key);
   }
 
-  /** A request is on its way into the log: whoever has to give something for it hears that now. */
+  /** Sends the recalls for a request early, before the request is committed to the log. */
   recallEarly(session: number, key: string, mode: TakeMode): void {
     const row = this.row(key);
     if (row.waiting.length === 0 && !row.isOrphan) this.#recall(key, session, mode);
   }
 
-  /** The backup of an owner that is gone answers for it; `record` null: it has nothing newer. */
+  /**
+   * A backup replica recovers the cache line of a failed owner. `record` is null if the backup replica has nothing
+   * newer.
+   */
   recover(backup: number, owner: number, key: string, record: VersionedValue | null): void {
     const row = this.row(key);
     if (row.backup !== backup || !row.holders.has(owner)) return;
@@ -127,7 +130,7 @@ export class FakeCacheShard {
     this.#serve(key);
   }
 
-  /** The session is over. */
+  /** Removes the state of an ended session. */
   sweep(session: number): void {
     this.#endedSessions.add(session);
     for (const [key, row] of this.rows) {
@@ -137,13 +140,13 @@ export class FakeCacheShard {
         else if (row.backup === 0) this.#free(row);
         else row.isOrphan = true;
       }
-      // Owner and backup are both gone: it opens as of its last flush.
+      // If both the owner and its backup replica have ended, the cache line is freed with its last flushed value.
       if (row.isOrphan && this.#endedSessions.has(row.backup)) this.#free(row);
       this.#serve(key);
     }
   }
 
-  /** Owned lines whose owners are gone, with the backups that have to answer. */
+  /** Returns the cache lines whose owners have ended, each with the backup replica that must recover it. */
   orphans(): { key: string; owner: number; backup: number }[] {
     return [...this.rows].flatMap(([key, { isOrphan, backup, holders }]) =>
       isOrphan ? [...holders.keys()].map((owner) => ({ key, owner, backup })) : [],
@@ -178,7 +181,7 @@ export class FakeCacheShard {
     }
   }
 
-  /** Tells others what they have to give; false when it is nothing. */
+  /** Sends recalls to the holders that conflict with the request. Returns false if there are none. */
   #recall(key: string, session: number, mode: TakeMode): boolean {
     const { holders, isOwned } = this.row(key);
     const others = [...holders].filter(([holder]) => holder !== session);

@@ -1,9 +1,12 @@
 /**
- * The plainest shard there can be for one key, with the transitions of the protocol's checked model: a row, its holders, and who waits. Its
- * answers are those that the real one has to give. Values are numbers here.
+ * A reference model of a shard for one key, with the transitions of the model-checked cache protocol: a row, its
+ * holders and its waiters. The real shard must return the same responses. Values are numbers.
  */
 
-/** What a cache has: `recalled` null, or what it may keep: 1 a copy, 0 nothing. */
+/**
+ * A cache's grant. `recalled` is null if no recall is pending, 1 if the cache can keep a copy, and 0 if it must
+ * invalidate.
+ */
 interface Hold {
   readonly session: number;
   readonly grant: number;
@@ -20,12 +23,11 @@ export type LineRequest =
     }
   | { readonly kind: 'read' };
 
-/** Nobody asks: the value has expired, and copies have to come back first. */
+/** An internal request: the value has expired, and the shard must recall all copies before deleting it. */
 type Expiry = { readonly kind: 'expiry' };
 
 type WaitingRequest = (LineRequest | Expiry) & { readonly session: number; readonly lane: number };
 
-/** [value, version]. */
 export type ValueAndVersion = readonly [number | null, number];
 
 export class CacheLineModel {
@@ -36,19 +38,22 @@ export class CacheLineModel {
   isExclusive = false;
   backup = 0;
   isOrphan = false;
-  /** The version up to which the backup has written down what it had of the present owner. */
+  /** The highest version of the current owner's writes that its backup replica has persisted. */
   savedVersion = 0;
   waiting: WaitingRequest[] = [];
-  /** What the entry under way brought about: outcomes of requests that had waited, and what caches are told. */
+  /** Effects of the current log entry: the outcomes of waiting requests, and the notifications to caches. */
   settled: [session: number, lane: number, outcome: unknown][] = [];
   notifications: unknown[] = [];
-  /** The greatest version that the key had whenever nothing was left of it: from there versions go on. */
+  /** The highest version that the key had when its row was removed. New versions continue from here. */
   #highestVersion = 0;
   #index = 0;
   #time = 0;
   #moved = 0;
 
-  /** The entry at `index` begins: time passes first. Copies that were granted before `moved` may count too long a life. */
+  /**
+   * Starts the log entry at `index` and applies expiry first. Copies granted before index `moved` may have too long a
+   * TTL.
+   */
   beginEntry(index: number, time: number, moved = 0): void {
     Object.assign(this, { index, time, moved, settled: [], notifications: [] });
     this.#expire();
@@ -79,7 +84,7 @@ export class CacheLineModel {
     return true;
   }
 
-  /** The backup writes down what it has of an owner that may live. */
+  /** The backup replica persists a write of an owner that may still be alive. */
   save(session: number, owner: number, record: ValueAndVersion): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     if (record[1] <= this.version) return 0;
@@ -88,7 +93,7 @@ export class CacheLineModel {
     return 1;
   }
 
-  /** The backup answers for an owner that is gone. It may know of that before the shard does. */
+  /** The backup replica recovers the cache line of a failed owner, possibly before the shard knows of the failure. */
   recover(session: number, owner: number, record: ValueAndVersion | null): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     const isNewer = record !== null && record[1] > this.version;
@@ -97,7 +102,7 @@ export class CacheLineModel {
     return isNewer ? 1 : 0;
   }
 
-  /** The shard hears that sessions are over. */
+  /** Removes the state of ended sessions. */
   sweep(sessions: readonly number[]): void {
     this.waiting = this.waiting.filter(({ session }) => !sessions.includes(session));
     const [owner] = this.holds;
@@ -110,7 +115,8 @@ export class CacheLineModel {
       }
     }
     if (this.isOrphan && sessions.includes(this.backup)) {
-      // Owner and backup are gone: what was acknowledged since the last flush may be lost, and its versions do not come back.
+      // With both the owner and its backup replica gone, writes acknowledged since the last flush may be lost. Skip
+      // their versions so that none is reused.
       this.version += 2 ** 32;
       this.#free();
     }
@@ -122,7 +128,7 @@ export class CacheLineModel {
     this.#serve();
   }
 
-  /** [how it is held, owner, backup, sharers, requests that wait]. */
+  /** Returns [hold state, owner, backup replica, sharers, number of waiting requests]. */
   get state(): unknown[] {
     const [first] = this.holds;
     const owner = this.isExclusive ? (first?.session ?? 0) : 0;
@@ -130,7 +136,7 @@ export class CacheLineModel {
     return [held, owner, this.backup, owner > 0 ? [] : this.holds.map(({ session }) => session), this.waiting.length];
   }
 
-  /** Of a key without a value that nobody holds or waits for, only its version is remembered. */
+  /** If the key has no value, holders or waiters, only its version is retained. */
   #retireIfUnused(): void {
     if (this.value !== null || this.holds.length > 0 || this.waiting.length > 0) return;
     this.#highestVersion = Math.max(this.#highestVersion, this.version);
@@ -141,7 +147,7 @@ export class CacheLineModel {
     Object.assign(this, { value, version, expires: 0 });
   }
 
-  /** An owned value does not go by itself: its owner writes its end. */
+  /** Expires the value unless the cache line is owned, in which case the owner writes the expiry. */
   #expire(): void {
     if (this.expires === 0 || this.expires > this.#time || this.isExclusive) return;
     if (this.waiting.some(({ kind }) => kind === 'expiry')) return;
@@ -158,7 +164,7 @@ export class CacheLineModel {
     this.#serve();
   }
 
-  /** Grants to those who wait, in order, until somebody has to give something first. */
+  /** Serves waiting requests in order, until a request needs a recall. */
   #serve(): void {
     for (;;) {
       const [next] = this.waiting;

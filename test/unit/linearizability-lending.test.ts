@@ -1,4 +1,7 @@
-/** Histories of a queue that lends: one caller a message, unless that caller's session ended before it confirmed. */
+/**
+ * Tests the model of a queue with unconfirmed deliveries: each message goes to one caller, unless that caller's session
+ * ends before it confirms.
+ */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { HistoryRecorder } from '../simulation/history/history.js';
@@ -64,7 +67,7 @@ describe('linearizability of a queue with unconfirmed deliveries', () => {
       recorder.unknown(startDequeue(`lost ${i}`));
       recordOk('p', { op: 'enqueue', body: `${i}` }, i + 3);
     }
-    // Every third is away when its turn comes, and returns at the end.
+    // Every third message is reserved when it reaches the front of the queue, and is redelivered at the end.
     const bodyOf = (id: number) => ['a', 'b'][id - 1] ?? `${id - 3}`;
     const isReserved = (id: number) => id % 3 === 0;
     const ids = Array.from({ length: 302 }, (_, i) => i + 1);

@@ -1,4 +1,4 @@
-/** Histories of locks that owners hold, and of permits, as the lock seeds of the simulator check them. */
+/** Tests the linearizability models of locks and semaphores that the simulator's lock seeds use. */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
 import type { HistoryOperation } from '../simulation/history/history.js';
@@ -8,7 +8,7 @@ import { fencedMutex, ownerAwareMutex, reentrantFencedMutex, reentrantMutex } fr
 import { createSemaphoreModel } from '../simulation/history/permits.js';
 import { holdHistory, permitsHistory } from './drawn-history.js';
 
-/** What is to be seen of a model: histories that it explains, and histories that it does not. */
+/** Returns assertions that a history diagram is linearizable under `model` (`passes`), or is not (`fails`). */
 function assertionsFor<S, I, O>(
   model: SequentialModel<S, I, O>,
   history: (diagram: string) => readonly HistoryOperation<I, O>[],

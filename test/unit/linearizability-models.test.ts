@@ -1,4 +1,7 @@
-/** Histories of registers, locks and sets; of several objects; and the limit of a check. */
+/**
+ * Tests the linearizability models of registers, locks and sets, histories of several objects, and the checker's step
+ * limit.
+ */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { type HistoryOperation, HistoryRecorder } from '../simulation/history/history.js';
@@ -220,7 +223,7 @@ describe('linearizability model of a set', () => {
 });
 
 describe('linearizability model of key versions', () => {
-  /** What is wrong with reads, one after the other, that were told this. */
+  /** Checks a history of sequential reads that returned `results`, and returns the verdict with its reason. */
   const checkReads = (...results: readonly VersionedValue[]) => {
     const recorder = new HistoryRecorder<VersionedKeyInput, VersionedValue>();
     for (const [i, version] of results.entries()) recorder.ok(recorder.call('a', 'key', { op: 'read' }, i), version, i);

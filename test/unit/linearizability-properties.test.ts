@@ -1,4 +1,7 @@
-/** The checker against chance: what an atomic object did is right, and on small histories trying everything agrees. */
+/**
+ * Property tests of the linearizability checker: it accepts every history of an atomic object, and agrees with a
+ * brute-force search on small histories.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { checkLinearizable } from '../simulation/history/check.js';
@@ -29,21 +32,21 @@ import {
 } from './atomic-objects.js';
 import { anyHistorySteps, generateHistory } from './played-history.js';
 
-/** A model, the object it is a model of, and what clients ask that for and may be told. */
+/** A model under test, with its atomic reference object and generators for inputs and outputs. */
 interface ModelCase<S, A, I, O> {
   readonly name: string;
   model(): SequentialModel<S, I, O>;
   readonly atomic: SequentialSpec<A, I, O>;
   readonly input: fc.Arbitrary<I>;
-  /** The input of the n-th call; `answers` came before. */
+  /** Builds the input of the `n`-th call, given the outputs of earlier calls. */
   buildInput(input: I, n: number, results: readonly O[]): I;
-  /** An answer, right or wrong. */
+  /** Generates an output for the input, which may be correct or incorrect. */
   output(input: I): fc.Arbitrary<O>;
-  /** Longer ones take long to replay, 300 unless told otherwise. */
+  /** Maximum number of steps in a generated history, because long histories are slow to replay. Default: 300. */
   readonly moves_max?: number;
-  /** What is written down of a history. */
+  /** Converts a history to the form in which the simulator would record it. */
   toRecorded?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
-  /** False when the model does not check such histories. */
+  /** Returns false for a history that the model does not support. */
   isSupported?(operations: readonly HistoryOperation<I, O>[]): boolean;
 }
 
@@ -254,15 +257,16 @@ describe('linearizability checker on generated histories', () => {
   });
 });
 
-// Nobody releases a lock with a token that nobody was given.
+// Builds a release with a token that was actually issued, or an acquire if no token was issued yet.
 function releaseInput(pick: number, results: readonly LockOutput[]): LockInput {
   const issued = results.filter((answer) => typeof answer === 'number');
   const token = issued[pick % Math.max(1, issued.length)];
   return token === undefined ? { op: 'acquire' } : { op: 'release', token };
 }
 
-// A run ends when all messages are with somebody who keeps them. Without that, who had one for a while may as well have heard nothing; and who was
-// refused may have had one too.
+// A simulator run ends only when every message has a permanent receiver. These histories do not, so a delivery to an
+// ended session that was never redelivered counts as an unknown outcome. So does a rejected dequeue, which may have
+// reserved a message.
 function markUnconfirmedAsUnknown(
   operations: readonly HistoryOperation<QueueInput, QueueOutput>[],
 ): readonly HistoryOperation<QueueInput, QueueOutput>[] {

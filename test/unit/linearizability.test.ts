@@ -1,4 +1,4 @@
-/** A queue's history: what the checker must let pass, and what it must catch and explain. */
+/** Tests which queue histories the linearizability checker accepts, and how it explains violations. */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { HistoryRecorder } from '../simulation/history/history.js';
@@ -11,12 +11,12 @@ describe('linearizability model of a queue', () => {
     return checkLinearizable(atMostOnceQueueModel, queueHistory(diagram));
   }
 
-  /** The picture can be explained. */
+  /** Asserts that the history diagram is linearizable. */
   function passes(diagram: string): void {
     expect(check(diagram)).to.include({ verdict: 'ok', explanation: '' });
   }
 
-  /** The picture cannot be explained; why. */
+  /** Asserts that the history diagram is not linearizable, and returns the explanation. */
   function fails(diagram: string): string {
     const { verdict, explanation } = check(diagram);
     expect(verdict).to.equal('violation');

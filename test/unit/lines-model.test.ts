@@ -1,4 +1,6 @@
-/** The shard's side of the cache against the plainest one there can be, whatever is done to both; and replicas that come to the same state. */
+/**
+ * Compares a shard's cache service with a reference model under random operations, and checks that replicas converge.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeSweepEntry, encodeTimestampEntry } from '../../node/services/entry.js';
@@ -32,7 +34,7 @@ type Step =
   | { readonly do: 'sweep'; readonly sessions: readonly number[] }
   | { readonly do: 'void'; readonly at: number }
   | { readonly do: 'wait'; readonly ms: number }
-  /** The clocks of a majority are so far ahead of what was counted. */
+  /** The majority's wall clock is `ahead` ms ahead of the time that the shard has counted. */
   | { readonly do: 'date'; readonly ahead: number };
 
 const session = fc.constantFrom(...SESSIONS);
@@ -58,7 +60,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
       keep: fc.constantFrom(0 as const, 1 as const, 2 as const),
       backup,
       value: fc.option(value, { nil: undefined }),
-      // What its backup has written down meanwhile may be newer.
+      // Version offset. The version that the backup replica has already persisted may be newer.
       ahead: fc.constantFrom(1, 1, 1, 0, -1),
       stale: fc.integer({ min: 0, max: 9 }).map((n) => n === 0),
     }),
@@ -83,24 +85,25 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('date' as const), ahead: fc.nat(6) }) },
 );
 
-/** A value as numbers tell it. */
 const encodeValue = (number: number | null): Buffer | null => (number === null ? null : encode(number));
 
-/** An outcome with its values as numbers. */
+/** Decodes the values in an outcome to numbers. */
 function decodeOutcome(outcome: unknown): unknown {
   if (Buffer.isBuffer(outcome)) return decode(outcome);
   return Array.isArray(outcome) ? outcome.map(decodeOutcome) : outcome;
 }
 
-/** Both shards, and what their sessions have sent. */
+/** Applies each step to both the real shard and the model, and compares the results. */
 class ShardAndModel {
   readonly real: TestReplica;
   readonly model = new CacheLineModel();
   readonly #lanes = new Map<number, number>();
-  /** Sessions are never used again: each of the four is another one after its end. */
+  /**
+   * Current session ID of each of the four slots. IDs are never reused, so a slot gets a new ID when its session ends.
+   */
   readonly #ids = new Map(SESSIONS.map((item) => [item, item]));
   #nextSessionId = 5;
-  /** What clocks say at counted time 0; 0 before anybody has told. */
+  /** Wall-clock time at cluster time 0, or 0 before the first timestamp entry. */
   #wallOffset = 0;
   #moved = 0;
 
@@ -157,7 +160,8 @@ class ShardAndModel {
       }
       case 'sweep': {
         const ended = item.sessions.map((of) => this.idOf(of));
-        // Those without a lane here are swept only if somebody waits for their end.
+        // The leader sweeps a session without a lane in this shard only if the shard is waiting for that session to
+        // end.
         const known = new Set(real.machine.sessions());
         const applied = real.apply(encodeSweepEntry(1_000_000 + real.index, ended));
         model.sweep(ended.filter((id) => known.has(id)));

@@ -1,4 +1,7 @@
-/** What a backup writes down of an owner that it does not hear, and what that one may still say. */
+/**
+ * Tests `line.save`, with which a backup replica persists the writes of an unreachable owner, and that owner's later
+ * flushes.
+ */
 import { expect } from 'chai';
 import { createShardMachine } from '../../node/services/machines.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -10,7 +13,10 @@ const [OWNER, BACKUP, OTHER] = [1, 2, 3];
 describe('cache line that its backup replica persists with `line.save`', () => {
   const record = (text: string, version: number): [Buffer, number, number, []] => [encode(text), version, 0, []];
 
-  /** A shard in which OWNER has the line of `city` alone, and names BACKUP; and what it flushes, by its grant. */
+  /**
+   * Creates a shard in which OWNER holds `city` exclusively, with BACKUP as its backup replica. `flush` writes as
+   * OWNER.
+   */
   function setUpOwnedLine() {
     const shard = new TestReplica(createShardMachine('s0'));
     const [grant] = shard.execute(OWNER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'city' }) as [number];

@@ -1,4 +1,4 @@
-/** The shard's side of the coherent cache, as a cache meets it: lines are taken, recalled, given back, and outlive those who had them. */
+/** Tests the shard's side of the coherent cache: cache lines are granted, recalled, relinquished and recovered. */
 import { expect } from 'chai';
 import { ValueStore } from '../../node/services/cache/entries.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/lines.js';
@@ -11,7 +11,7 @@ import { CACHE_SERVICE, HOLD_STATE, LINE_OWNERSHIP, TAKE_MODE } from '../../prot
 import { responseOf, TestReplica } from './replica.js';
 import { loadRows, rowsOf } from './strict-tables.js';
 
-/** Sessions of three caches, and of a client that writes through the log. */
+/** Session IDs of three caches, and of a client that writes through the Raft log. */
 const [N1, N2, N3, CLIENT] = [1, 2, 3, 4] as const;
 
 type LineRecord = NonNullable<ArgumentOf<'line.give'>[number][4]>;

@@ -1,4 +1,6 @@
-/** Every list response fits the codec and a frame, also with the longest names and values. */
+/**
+ * Tests that every list response fits the limits of the codec and of a frame, even with the longest names and values.
+ */
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../node/services/entry.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
@@ -34,7 +36,7 @@ const LIMITED_BY_HANDLER: readonly OperationName[] = [
   'user.page',
 ];
 
-/** Upper bounds for the encoding of a field's largest value. */
+/** Returns upper bounds on the item count and encoded size of a field's largest value. */
 function maxEncodedSize({ shape }: Field<unknown>): readonly [items: number, bytes: number] {
   switch (shape?.kind) {
     case 'text':
@@ -76,7 +78,7 @@ class SingleSessionGroup extends TestReplica {
     }) as ResultOf<N>;
   }
 
-  /** Serves reads as a node does that does not know the operations in `unknown`. */
+  /** Serves reads like a node that does not support the operations in `unknown`. */
   asCluster(...unknown: readonly OperationName[]): Pick<Cluster, 'read'> {
     const read = async (name: OperationName, argument: never) => {
       const value = unknown.includes(name) ? 'UNKNOWN_COMMAND' : this.query(name, argument);

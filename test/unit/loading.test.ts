@@ -1,4 +1,4 @@
-/** In which order a node loads the state of its groups after a start. */
+/** Tests the order in which a node loads the state of its Raft groups at startup. */
 import { expect } from 'chai';
 import { StateLoader } from '../../node/checkpoints/loading.js';
 import type { Replica } from '../../node/replicas/replica.js';

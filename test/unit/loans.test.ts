@@ -1,4 +1,7 @@
-/** What a shard lends: a message is its taker's once that has confirmed it, and comes back when it is given up or the session ends. */
+/**
+ * Tests unconfirmed deliveries: a taken message is deleted once the client confirms receipt, and is requeued if the
+ * client cancels or its session ends.
+ */
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';

@@ -1,24 +1,26 @@
-/** Two clients of one fake cluster, for tests of locks and permits. */
+/** Connects two clients to one fake cluster, for tests of locks and semaphores. */
 import { afterEach, beforeEach } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
 import type { FakeLockService } from './fake-lock-service.js';
 import { FakeEnv } from './fake-world.js';
 
-/** What one test works with. */
 export interface LockClients {
   readonly env: FakeEnv;
   readonly fake: FakeCluster;
   readonly service: FakeLockService;
   readonly cluster: Cluster;
   readonly other: Cluster;
-  /** What a call that has to fail fails with. */
+  /** Resolves to the error of a call that is expected to fail. */
   failure(promise: Promise<unknown>): Promise<ConcordError>;
-  /** How many releases of locks have run. */
+  /** Returns the number of `lock.release` commands that have run. */
   releaseCount(): number;
 }
 
-/** Made anew before each test of the suite that calls this, and closed behind it: gives those of the test that runs. */
+/**
+ * Registers hooks that create the clients before each test and close them after it. Returns a getter for the current
+ * clients.
+ */
 export function useLockClients(): () => LockClients {
   let clients: LockClients | undefined;
 

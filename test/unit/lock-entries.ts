@@ -1,11 +1,14 @@
-/** Entries of group `c` as a fuzzer makes them that knows what locks and semaphores are for: most of them do something. */
+/**
+ * Generates random log entries for the locks and semaphores of the coordination group, biased so that most have an
+ * effect.
+ */
 import fc from 'fast-check';
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { openEntry } from './entries.js';
 import { commandEnvelope } from './replica.js';
 
-/** Those that are opened first: their ids are the indexes of these entries. */
+/** The sessions that are opened first. A session's ID is the index of the entry that opens it. */
 const SESSIONS = [1, 2, 3, 4];
 const session = fc.constantFrom(...SESSIONS);
 const owner = fc.constantFrom(1, 2);
@@ -13,17 +16,15 @@ const lock = fc.constantFrom('a', 'b', 'c', '');
 const mode = fc.constantFrom(1, 2, 3, 3, 4);
 const wait = fc.constantFrom(0, 5, 40, 1000);
 
-/** A command of a session: its number comes when it is sent. */
+/** Generates a session's command. The sequence number is assigned later. */
 const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
-  fc
-    .tuple(session, argument, fence)
-    .map(([sessionId, value, fenceText]) => ({
-      sessionId,
-      name: name as OperationName,
-      value: value as unknown,
-      fence: fenceText,
-    }));
-/** Tokens are indexes: some are of a holder, some too low, some of nobody yet. */
+  fc.tuple(session, argument, fence).map(([sessionId, value, fenceText]) => ({
+    sessionId,
+    name: name as OperationName,
+    value: value as unknown,
+    fence: fenceText,
+  }));
+/** Tokens are log indexes, so a random token may be current, stale or not yet issued. */
 const fence = fc.oneof(
   { weight: 9, arbitrary: fc.constant('') },
   {
@@ -63,7 +64,7 @@ const commands = fc.oneof(
   { weight: 3, arbitrary: command('sem.acquire', fc.tuple(owner, lock, fc.nat(3), wait)) },
   { weight: 2, arbitrary: command('sem.release', fc.tuple(owner, lock, fc.nat(3))) },
 );
-/** A command, sessions that expire, or nothing but time. */
+/** A command, an expiry of sessions, or a tick (null). */
 export type LockStep =
   | { readonly sessionId: number; readonly name: OperationName; readonly value: unknown; readonly fence: string }
   | { readonly ids: number[] }
@@ -73,13 +74,19 @@ const step: fc.Arbitrary<LockStep> = fc.oneof(
   { weight: 1, arbitrary: fc.array(session, { maxLength: 2 }).map((ids) => ({ ids })) },
   { weight: 1, arbitrary: fc.constant(null) },
 );
-/** Steps, each with the time that passes before it, ms, and how far back it looks. */
+/**
+ * Generates [step, delay before it in ms, lag]. The lag sets how far a cancellation or watermark trails the sequence
+ * number.
+ */
 export const lockSteps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
   maxLength: 120,
   size: 'max',
 });
 
-/** Entries from steps: numbers in order, but for a void, which may be about any number that was sent. First the sessions are opened. */
+/**
+ * Converts steps to log entries, after entries that open the sessions. Sequence numbers are consecutive, except that
+ * `lane.void` can target an earlier one.
+ */
 export function lockEntries(list: readonly [LockStep, number, number][]): [Buffer, number][] {
   const lanes = new Map<number, number>();
   const opened = SESSIONS.map((): [Buffer, number] => [openEntry('cli', 10_000), 0]);

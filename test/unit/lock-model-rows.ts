@@ -1,4 +1,4 @@
-/** What the model of the locks (lock-model.ts) keeps in its lists. */
+/** Record types and helpers of the reference model of locks. */
 
 export interface ModelHold {
   readonly lock: string;

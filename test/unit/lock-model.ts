@@ -1,4 +1,7 @@
-/** The plainest locks there can be: two lists, everything looked up in them anew each time. Its answers are those the real ones have to give. */
+/**
+ * A reference model of locks that searches two plain lists for every operation. The real service must return the same
+ * results.
+ */
 
 import {
   type AcquireArguments,
@@ -18,13 +21,13 @@ export class LockModel {
   readonly tokens = new Map<string, number>();
   readonly delays = new Map<string, number>();
   readonly births = new Map<string, number>();
-  /** 'session' -> [kind, owner, lock, token, ms]. */
+  /** Lock events by session ID, each as [kind, owner, lock, token, ms]. */
   readonly events = new Map<number, unknown[][]>();
   settled: [string, unknown][] = [];
   index = 0;
   time = 0;
 
-  /** The entry at `index` begins: time passes first. */
+  /** Starts the log entry at `index`, and first processes all deadlines up to `time`. */
   beginEntry(index: number, time: number): void {
     this.settled = [];
     this.index = index;
@@ -151,7 +154,7 @@ export class LockModel {
     this.#serve();
   }
 
-  /** 'session/owner mode' of those who hold the lock, and of those in its queue. */
+  /** Returns the lock's token, and its holders and waiters as 'session/owner mode', or null if the lock is unused. */
   describeLock(lock: string): unknown {
     const holders = this.holds
       .filter((hold) => hold.lock === lock)
@@ -172,12 +175,12 @@ export class LockModel {
     };
   }
 
-  /** True when somebody waits for itself in the end. */
+  /** Returns true if the wait-for graph has a cycle. */
   hasCycle(): boolean {
     return this.waiting.some(({ ownerKey }) => this.#findCycle(ownerKey) !== undefined);
   }
 
-  /** True when somebody waits who need not. */
+  /** Returns true if a waiting request could be granted. */
   hasGrantableWaiter(): boolean {
     return this.waiting.some((request) => !request.items.some((item) => this.#isBlocked(item, request)));
   }
@@ -191,7 +194,10 @@ export class LockModel {
     return this.delays.has(item.lock) || this.#blockersOf(item, request).length > 0;
   }
 
-  /** Who keeps a request from a lock, holders first, its own owner's requests among them. */
+  /**
+   * Returns the owners that block a request's item: holders first, then earlier waiters, including the request's own
+   * owner.
+   */
   #blockersOf(item: ModelItem, request: ModelRequest): string[] {
     const holders = this.holds.filter(
       (h) => h.lock === item.lock && h.ownerKey !== request.ownerKey && modesConflict(h.mode, item.mode),
@@ -281,7 +287,7 @@ export class LockModel {
     this.#serve();
   }
 
-  /** A shortest way from an owner to itself along who waits for whom. */
+  /** Returns a shortest cycle through owner `start` in the wait-for graph. */
   #findCycle(start: string): WaitEdge[] | undefined {
     const paths: { readonly ownerKey: string; readonly path: readonly WaitEdge[] }[] = [{ ownerKey: start, path: [] }];
     const seen = new Set([start]);

@@ -1,4 +1,7 @@
-/** Words for tests of locks: group `c` with sessions that number their own commands, and what became of each. */
+/**
+ * Fixture for lock tests: a coordination group whose sessions number their own commands and track each command's
+ * outcome.
+ */
 import { encodeCommandEntry, encodeExpireEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { LOCK_LIMITS, type LockLimits } from '../../node/services/locks/rows.js';
@@ -14,7 +17,7 @@ import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { LOCK_MODES, type LockMode, lockModeName } from '../../protocol/services/locks.js';
 import { commandEnvelope, responseOf, TestReplica } from './replica.js';
 
-/** A lock to ask for: 'k' exclusively, or with its mode, 'k:s'. */
+/** A lock to request: 'k' for exclusive mode, or 'k:s' with an explicit mode. */
 export type LockSpec = string;
 
 export interface AcquireTestOptions {
@@ -26,14 +29,14 @@ export interface AcquireTestOptions {
   readonly note?: string;
 }
 
-/** Group `c`. */
+/** The state machine of the coordination group `c`. */
 export class LockGroup {
   readonly tables: Tables;
   readonly coordination: CoordinationMachine;
   readonly c: TestReplica;
-  /** 'session/lane' -> what a pending command came to. */
+  /** Outcomes of commands that had to wait, by 'session/sequence number'. */
   readonly settled = new Map<string, Outcome>();
-  /** The same in the order in which it came about. */
+  /** The keys of `settled`, in the order in which the commands settled. */
   readonly settleOrder: string[] = [];
 
   constructor(limits: Partial<LockLimits> = {}, machineLimits: MachineLimits = {}) {
@@ -49,18 +52,17 @@ export class LockGroup {
     return this.coordination.locks;
   }
 
-  /** Opens a session. */
   openSession(client = 'cli'): LockSession {
     const applied = this.recordOutcomes(this.c.run(0, 0, 'session.open', [client, 10_000]));
     return new LockSession(this, responseOf(applied.outcome) as number);
   }
 
-  /** Lets cluster time pass. */
+  /** Advances cluster time. */
   wait(ms: number): void {
     this.recordOutcomes(this.c.advance(ms));
   }
 
-  /** Ends sessions as a leader does whose patience is over. */
+  /** Expires the sessions, as the leader does when their TTL has passed. */
   expire(...sessions: LockSession[]): void {
     this.recordOutcomes(this.c.apply(encodeExpireEntry(sessions.map(({ session }) => session))));
   }
@@ -73,7 +75,7 @@ export class LockGroup {
     return applied;
   }
 
-  /** What `lock.find` tells, in words: holders as 'session/owner mode', the queue likewise. */
+  /** Returns the result of `lock.find`, with holders and waiters formatted as 'session/owner mode'. */
   lock(name: string): { token: number; holders: string[]; queue: string[] } | null {
     const found = this.c.query('lock.find', [name]) as unknown[] | null;
     if (found === null) return null;
@@ -85,7 +87,7 @@ export class LockGroup {
     };
   }
 
-  /** Everything that locks keep has its limit told: what of that is kept now. */
+  /** Returns the non-zero resource usage of locks and semaphores, by the name of the limit. */
   usage(): Record<string, number> {
     const holdings = Object.entries(this.coordination.machine.resourceUsage());
     const lockUsage = holdings.filter(([name]) => name.startsWith('lock') || name.startsWith('sema'));
@@ -93,13 +95,12 @@ export class LockGroup {
   }
 }
 
-/** Group `c`, and sessions of three in it. */
+/** Creates a coordination group with three sessions. */
 export function createThreeSessions(): { group: LockGroup; a: LockSession; b: LockSession; c: LockSession } {
   const group = new LockGroup();
   return { group, a: group.openSession('anna'), b: group.openSession('bert'), c: group.openSession('cleo') };
 }
 
-/** A pending or finished command. */
 export class CommandHandle {
   readonly outcome: Outcome | undefined;
   readonly key: string;
@@ -111,12 +112,12 @@ export class CommandHandle {
     this.key = `${applied.session}/${applied.lane}`;
   }
 
-  /** The value of a result, the code of a refusal, 'PENDING': as it is now. */
+  /** The command's current outcome: its result value, an error code or 'PENDING'. */
   get status(): unknown {
     return responseOf(this.#currentOutcome);
   }
 
-  /** The token of the first lock granted. */
+  /** The fencing token of the first granted lock. */
   get token(): number {
     const grants = this.status as [string, number, number][];
     return grants[0]?.[2] ?? 0;
@@ -135,7 +136,7 @@ export class CommandHandle {
   }
 }
 
-/** A session and its commands. */
+/** A session that sends commands directly to the state machine. */
 export class LockSession {
   readonly session: number;
   lane = 0;
@@ -155,7 +156,7 @@ export class LockSession {
     );
   }
 
-  /** `acquire('a', 'b:s', {wait: 100})`: owner 1, exclusively and without waiting unless said otherwise. */
+  /** Usage: `acquire('a', 'b:s', {wait: 100})`. Defaults: owner 1, exclusive mode, no waiting. */
   acquire(...spec: (LockSpec | AcquireTestOptions)[]): CommandHandle {
     const options = spec.find((argument): argument is AcquireTestOptions => typeof argument !== 'string') ?? {};
     const { owner = 1, wait = 0, hold = 0, delay = 0, birth = 0, note = '' } = options;
@@ -184,7 +185,7 @@ export class LockSession {
     return this.run('session.close', [this.session]);
   }
 
-  /** Gives up a pending command. */
+  /** Cancels a pending command. */
   cancel({ key }: CommandHandle): unknown {
     const lane = Number(key.split('/')[1]);
     const envelope = commandEnvelope('c', this.session, lane, 'lane.void', []);
@@ -192,7 +193,7 @@ export class LockSession {
   }
 }
 
-/** The mode, or '-' where there is none. */
+/** Returns the mode's letter, or '-' for an unknown mode. */
 export function modeLetter(mode: unknown): string {
   return lockModeName(mode) ?? '-';
 }

@@ -1,16 +1,22 @@
-/** Deadlocks: found in the entry that closes the circle, one victim a circle, the youngest, told the whole of it. */
+/**
+ * Tests deadlock detection. The log entry that closes a cycle fails the youngest owner's request with a description of
+ * the cycle.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { LockMode } from '../../protocol/services/locks.js';
 import { type CommandHandle, createThreeSessions, LockGroup, type LockSession } from './lock-words.js';
 
-/** How one owner of a ring comes to wait for the next. */
+/** The reason why one owner in a cycle waits for the next owner. */
 type CycleLink =
-  /** The next one holds what this one asks for. */
+  /** The next owner holds the requested lock. */
   | { readonly by: 'hold'; readonly held: LockMode; readonly asked: LockMode }
-  /** Both hold it, and this one wants it for itself. */
+  /** Both owners hold the lock, and this owner requests exclusive mode. */
   | { readonly by: 'conversion'; readonly held: 's' | 'u' }
-  /** Nobody holds it, but the next one stands in front in line: it asks for this lock and, at once, for what it cannot have. */
+  /**
+   * The lock is free, but the next owner is ahead in its wait queue, with a request that also includes an unavailable
+   * lock.
+   */
   | { readonly by: 'line'; readonly front: LockMode; readonly asked: LockMode };
 
 const conflictingModes = fc.constantFrom<[LockMode, LockMode][]>(
@@ -24,16 +30,18 @@ const conflictingModes = fc.constantFrom<[LockMode, LockMode][]>(
 const hold = conflictingModes.map(([held, asked]): CycleLink => ({ by: 'hold', held, asked }));
 const conversion = fc.constantFrom('s' as const, 'u' as const).map((held): CycleLink => ({ by: 'conversion', held }));
 const line = conflictingModes.map(([front, asked]): CycleLink => ({ by: 'line', front, asked }));
-/** Who comes last can be waited for only by what it holds. */
+/**
+ * The last owner has no queued request yet when others start waiting, so the last link must be a hold or a conversion.
+ */
 const waitCycle = fc.integer({ min: 2, max: 6 }).chain((length) =>
   fc.record({
     links: fc.tuple(
       fc.array(fc.oneof(hold, conversion, line), { minLength: length - 1, maxLength: length - 1 }),
       fc.oneof(hold, conversion),
     ),
-    /** In which order they take what they hold: the last to do so is the youngest. */
+    /** The order in which the owners take their initial locks. The last owner is the youngest. */
     ages: fc.shuffledSubarray([...Array(length).keys()], { minLength: length }),
-    /** Owners of how many sessions they are. */
+    /** Number of sessions that the owners are distributed over. */
     sessions: fc.integer({ min: 1, max: length }),
     converts: fc.boolean(),
     spare: fc.boolean(),
@@ -94,7 +102,7 @@ describe('deadlock detection', () => {
           ]),
         ).to.deep.equal(expectedCycle);
         expect([reason, birth]).to.deep.equal(['cycle', births.get(youngest)]);
-        // It lets go of all that it holds, and so do the others once they have had everything.
+        // The victim releases all its locks. Each other owner does so once its request is granted.
         const done = new Set([youngest]);
         const releaseAll = (i: number): void => {
           for (const lock of [...links.keys()].flatMap((k) => [`lock${k}`, `spare${k}`])) {
@@ -183,7 +191,7 @@ describe('deadlock detection', () => {
       b.release('blue');
       a.release('red');
       a.release('blue');
-      // a begins anew and is younger than b now.
+      // Session a starts again, so it is now younger than b.
       a.acquire('red');
       b.acquire('blue', { birth });
       const young = a.acquire('blue', { wait: 1000 });

@@ -1,4 +1,4 @@
-/** Locks that several are asked for, converted, bounded in time, taken away, left behind by dead sessions, and what their holders are told. */
+/** Tests multi-lock requests, conversions, hold time limits, revocation, session expiry and lock events. */
 import { expect } from 'chai';
 import { LANE_LIMITS } from '../../node/services/lanes.js';
 import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
@@ -257,7 +257,7 @@ describe('lock lifecycle', () => {
     holder.acquire('k');
     const waiting = full.acquire('k', { wait: 1000 });
     const behind = next.acquire('k', { wait: 1000 });
-    // Two outcomes that it does not confirm.
+    // Leave two unconfirmed outcomes in the session.
     for (const owner of [7, 8]) full.acquire('k', { owner, wait: 10 });
     limitedGroup.wait(10);
     holder.release('k');

@@ -1,4 +1,4 @@
-/** What locks tell whoever asks, and what they count. */
+/** Tests the read-only queries and the statistics of the lock service. */
 import { expect } from 'chai';
 import { ContentionTracker, REPORTED_LOCKS_MAX } from '../../node/services/locks/contention.js';
 import { EXCLUSIVE, SHARED } from '../../node/services/locks/modes.js';

@@ -1,4 +1,6 @@
-/** Locks against the plainest ones there can be, whatever is done to both; and what has to be true of any locks at all times. */
+/**
+ * Compares the lock service with a reference model under random operations, and checks its invariants after every step.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { LOCK_EVENT_KINDS } from '../../protocol/services/locks.js';
@@ -71,7 +73,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   },
   { weight: 1, arbitrary: fc.constant<Step>({ do: 'nothing' }) },
 );
-/** A crowd that only takes and waits, until most of it waits for each other. */
+/** Many owners that only acquire and wait, which produces dense wait-for graphs. */
 const contendedSteps = fc.array(
   fc.record({
     do: fc.constant('ask' as const),
@@ -90,15 +92,15 @@ const contendedSteps = fc.array(
   }),
   { maxLength: 100, size: 'max' },
 );
-/** Each step, and how much time passes before it. */
+/** Each step is paired with the delay before it, in ms. */
 const steps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 1, 3, 7)), { maxLength: 120, size: 'max' });
 
-/** The real locks and the model, side by side. */
+/** Applies each step to both the real lock service and the model, and compares the results. */
 class ServiceAndModel {
   readonly group = new LockGroup();
   readonly model = new LockModel();
   readonly sessions: LockSession[] = [];
-  /** Commands that were answered PENDING. */
+  /** Commands that returned PENDING and have not settled yet. */
   readonly pending = new Map<string, CommandHandle>();
   readonly #highestTokens = new Map<string, number>();
 
@@ -144,7 +146,7 @@ class ServiceAndModel {
           group.wait(0);
           break;
         }
-        // Time has passed first: it may have come to its end by that.
+        // Deadlines are processed first, so the request may have settled already.
         const alreadySettled = model.settled.find(([key]) => key === request.key);
         const outcome = client.cancel(request);
         if (alreadySettled === undefined) {
@@ -176,7 +178,7 @@ class ServiceAndModel {
     this.#compare();
   }
 
-  /** All that is held and waited for comes to its end; the locks have to be as if nothing had ever been. */
+  /** Compares the lock events, ends all sessions, and checks that no lock state remains. */
   close(): void {
     for (const { session } of this.sessions) {
       const reported = this.sessions.find((item) => item.session === session)?.pollEvents().status as unknown[][];
@@ -223,7 +225,7 @@ class ServiceAndModel {
   }
 }
 
-/** An outcome as the model gives it. */
+/** Converts an outcome to the format of the model. */
 function toModelOutcome(request: CommandHandle): unknown {
   if (request.status !== 'DEADLOCK') return request.status;
   const cycle = request.details['cycle'] as { session: number; owner: number }[];

@@ -1,4 +1,4 @@
-/** Replicas that keep locks and semaphores: the same entries bring all of them to the same state, however they came to where they were. */
+/** Tests that the same log entries give every replica the same lock and semaphore state, even after a restore. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { createCoordinationMachine } from '../../node/services/machines.js';

@@ -1,4 +1,4 @@
-/** What a cut tells of locks: each thing that happens to them changes these rows, and no others. */
+/** Tests exactly which stored rows each lock operation changes in a checkpoint. */
 import { expect } from 'chai';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { BadRow, Tables } from '../../node/services/tables.js';
@@ -6,7 +6,9 @@ import { encode } from '../../protocol/codec.js';
 import { createThreeSessions } from './lock-words.js';
 import { unpackRows } from './strict-tables.js';
 
-/** Three sessions, and what has been told of the locks since the last time: '+' or '-', and the table. */
+/**
+ * Creates three sessions. `changedRows` lists the lock tables of the rows changed since its last call, with '+' or '-'.
+ */
 function setUpRowTracking() {
   const sessions = createThreeSessions();
   const changedRows = (): string[] => {

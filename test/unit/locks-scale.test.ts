@@ -1,9 +1,15 @@
-/** Many locks, many waiters: what a command looks at does not grow with them. Steps are counted, not time. */
+/**
+ * Tests that the work per command does not grow with the number of locks and waiters. Work is measured in steps, not
+ * time.
+ */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../node/services/entry.js';
 import { LockGroup, type LockSession } from './lock-words.js';
 
-/** Sessions that share what one of them may not have pending alone. */
+/**
+ * Opens `size` sessions and returns a round-robin selector, because one session can have only a limited number of
+ * pending commands.
+ */
 function openSessionPool(group: LockGroup, size: number): (i: number) => LockSession {
   const sessions = Array.from({ length: size }, () => group.openSession());
   return (i) => sessions[i % size] as LockSession;
@@ -31,7 +37,7 @@ describe('lock service with thousands of waiters', () => {
     sessionAt(0).release('hot');
     expect(group.usage()).to.deep.equal({ locks: 1, lock_holds: 10_000 });
     expect(stepCount(group)).to.equal(10_000);
-    // Behind those that share waits one who does not, and behind it more that would.
+    // Queue an exclusive waiter behind the sharers, and more shared waiters behind it.
     sessionAt(0).acquire('hot', { owner: 1, wait: 100_000 });
     for (let i = 0; i < 1000; i++) sessionAt(i).acquire('hot:s', { owner: 20_000 + i, wait: 100_000 });
     for (let i = 0; i < 9000; i++) sessionAt(i).release('hot', { owner: 10 + i });
@@ -75,7 +81,7 @@ describe('lock service with thousands of waiters', () => {
     }
     for (let i = 0; i < count; i++) sessionAt(i).acquire('hot', { owner: 10 + i, wait: 100_000 });
     expect(stepCount(group)).to.be.at.most(8 * count);
-    // The circle behind all of them is found as quickly.
+    // A cycle through the last waiter is also found in a few steps.
     const before = stepCount(group);
     holder.acquire(`own${count - 1}`, { wait: 100_000 });
     expect(group.locks.counts.deadlocks, 'the waiters wait for the holder, which waits for one of them').to.equal(1);

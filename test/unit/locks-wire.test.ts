@@ -1,4 +1,4 @@
-/** What is read and written by hand is what the codec would read and write. */
+/** Tests that the hand-written encoding of lock arguments and results agrees with the general codec. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { isMode, type Mode } from '../../node/services/locks/modes.js';

@@ -1,4 +1,4 @@
-/** Locks: who gets one and who waits, in which order, under which token, and how it is let go of. */
+/** Tests lock grants, wait order, fencing tokens, release and limits. */
 import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
 import { createThreeSessions, LockGroup } from './lock-words.js';
@@ -212,7 +212,7 @@ describe('lock service', () => {
       a.acquire('k', { hold: 100 });
       const second = b.acquire('k', { wait: 1000 });
       const third = c.acquire('k', { wait: 1000 });
-      // Time passes first: b has it. Then comes the command: it is taken from b.
+      // The entry first expires a's hold and grants the lock to b. Then its command revokes the lock from b.
       group.c.time += 100;
       a.revoke('k');
       expect(second.status).to.be.an('array');
@@ -227,7 +227,7 @@ describe('lock service', () => {
       const upgrade = b.convert('k', { wait: 1000 });
       const third = c.acquire('k:s', { wait: 1000 });
       a.revoke('k', 100);
-      // It is taken from a, so b has it alone; then it is taken from b.
+      // The revocation removes a, which grants b's upgrade, and then removes b.
       group.wait(100);
       expect(upgrade.status).to.deep.equal(['k', 3, group.c.index]);
       expect(third.status, 'a grant in this entry could not have a higher token').to.equal('PENDING');

@@ -1,4 +1,7 @@
-/** The log behind checkpoints and snapshots: it continues them without a gap, or goes; what is missing is told, never passed over. */
+/**
+ * Tests log recovery with checkpoints and snapshots. The log must continue the checkpoint without a gap or be
+ * discarded, and missing entries are always reported.
+ */
 import { expect } from 'chai';
 import { entryBatch, LogFixture, summarize, vote } from './log-world.js';
 
@@ -15,12 +18,12 @@ describe('write-ahead log recovery after a checkpoint', () => {
   const appendMany = (group: string, first: number, count: number) => {
     for (let i = first; i < first + count; i++) fixture.append([entryBatch(group, i, 1, { fill: 1300 })]);
   };
-  /** Power off and on again: what is found of `c`. */
+  /** Simulates a power failure, and returns a summary of the recovered log of Raft group `c`. */
   const recover = () => {
     fixture.crash().open();
     return summarize(fixture.recovered)['c']?.replace('term 0 for , ', '');
   };
-  /** As `found`, twice: the second start must not come to anything else. */
+  /** Recovers twice, and asserts that both recoveries give the same result. */
   const recoverTwice = () => {
     const first = recover();
     expect(recover()).to.equal(first);
@@ -81,7 +84,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
         expect(summarize(fixture.recovered)['s0']).to.equal('term 0 for , 1-2');
         fixture.append([entryBatch('c', index + 1, 2, { term: 5 })]);
         expect(recoverTwice()).to.equal(`term 1 for n1, ${index + 1}-${index + 2}`);
-        // Nor if the entries that came instead go beyond where it ended.
+        // The discarded entries also stay discarded once the new entries extend past the old log's end.
         fixture.append([entryBatch('c', index + 3, 9, { term: 5 })]);
         expect(recoverTwice()).to.equal(`term 1 for n1, ${index + 1}-${index + 2} ${index + 3}-${index + 11}`);
       });
@@ -223,7 +226,10 @@ describe('write-ahead log recovery after a checkpoint', () => {
   });
 
   describe('with the oldest segments deleted', () => {
-    /** `c` up to 8, checkpointed at 6; `idle` up to 2 in the first segment, checkpointed there. */
+    /**
+     * Raft group `c` has 8 entries and a checkpoint at 6. Group `idle` has 2 entries in the first segment and a
+     * checkpoint at 2.
+     */
     beforeEach(() => {
       fixture.append([entryBatch('idle', 1, 2)]);
       appendMany('c', 1, 8);
@@ -256,7 +262,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
     });
 
     it('fails to open if the first segment has lost its first write batch, which stores the latest terms and votes', () => {
-      // Nothing is left but that batch.
+      // Erase everything except the first write batch.
       const image = fixture.contents(4);
       const end = 512 + Math.ceil((28 + image.readUInt32BE(512 + 4)) / 512) * 512;
       fixture
@@ -294,7 +300,8 @@ describe('write-ahead log recovery after a checkpoint', () => {
     it('fails to open if a segment refers to entries that are missing', () => {
       appendMany('c', 9, 4);
       fixture.kill();
-      // Segment 5 as a log with one entry more would have begun it: a mark stands there, under checks that pass.
+      // Replace segment 5 with that of a log with one more entry. Its checksums are valid, but its marker does not
+      // match.
       const other = new LogFixture(4096).open();
       other.append([entryBatch('idle', 1, 3)]);
       for (let i = 1; i <= 12; i++) other.append([entryBatch('c', i, 1, { fill: 1300 })]);

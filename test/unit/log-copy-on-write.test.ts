@@ -1,4 +1,7 @@
-/** The log on a full copy-on-write file system, where overwriting a preallocated segment can fail for lack of space. */
+/**
+ * Tests the log on a full copy-on-write file system, where overwriting a preallocated segment can fail for lack of
+ * space.
+ */
 import { constants } from 'node:os';
 import { expect } from 'chai';
 import { toStoreFailure } from '../../node/storage/lmdb.js';
@@ -24,7 +27,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
   };
   beforeEach(openLog);
 
-  /** Starts an append. The returned function tells whether it was acknowledged. */
+  /** Starts an append. The returned function reports whether the append was acknowledged. */
   const append = (appended: TestEntryBatch) => {
     let isAcknowledged = false;
     fixture.log.append({ hardStates: [], starts: [], entryBatches: [appended] }, () => {

@@ -1,4 +1,7 @@
-/** The log on a disk that is full, fails or lies: it waits, ends or refuses, and never says what is not so. */
+/**
+ * Tests the log on a full, failing or corrupt disk. The log waits, stops or returns an error, but never reports a false
+ * success.
+ */
 import { expect } from 'chai';
 import type { LogLocation } from '../../node/storage/log.js';
 import { entryBatch, LogFixture, summarize } from './log-world.js';
@@ -10,7 +13,7 @@ describe('write-ahead log under disk faults', () => {
   });
 
   describe('on a full disk', () => {
-    /** A log whose next segment cannot be made. */
+    /** Opens the log with too little free space to preallocate the next segment. */
     const fill = () => {
       fixture.disk.faults.setFreeSpace(10_000);
       fixture.open();
@@ -120,7 +123,7 @@ describe('write-ahead log under disk faults', () => {
         fixture.log.append(
           { hardStates: [], starts: [], entryBatches: [entryBatch('c', 2, 1, { fill: 7000 })] },
           () => {
-            // Now segment 3 is being made.
+            // Segment 3 is now being preallocated.
             fixture.disk.faults.slow({ operation: 'sync', path: '0000000002', ms: 50 });
             if (sync === 'fails too') fixture.disk.faults.fail({ operation: 'sync', path: '0000000002', code: 'EIO' });
             fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3)] }, () => assertNever());

@@ -1,4 +1,6 @@
-/** The node's log on a disk that is full: it waits, within a bound, and never harms the node. */
+/**
+ * Tests the node's diagnostic log file. On a full disk it buffers a bounded amount of output and never blocks the node.
+ */
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -35,14 +37,14 @@ describe('diagnostic log file', () => {
 
   describe('on a full disk', () => {
     const { write } = fs;
-    /** Bytes that still fit. */
+    /** Remaining free space on the fake disk. */
     let free_bytes: number;
 
     beforeEach(() => {
       free_bytes = 8;
       Object.assign(fs, {
         write: (...call: Parameters<typeof write>) => {
-          // Whatever else this process writes goes to other disks.
+          // Writes to other files in this process are not affected.
           if (call[0] !== fd) return write(...call);
           const [, bytes, done] = call as unknown as [number, Buffer, (error: Error | null, written: number) => void];
           if (free_bytes === 0) return setImmediate(done, Object.assign(new Error('no space'), { code: 'ENOSPC' }), 0);
@@ -61,7 +63,8 @@ describe('diagnostic log file', () => {
       const log = new LogFile(fd);
       log.write('first line\n');
       await until('the bytes that fit are written', () => readLog() === 'first li');
-      // The log may not have heard yet that some of the first line is written: all of it counts.
+      // The log may not know yet that part of the first line is written, so the whole line counts towards the buffer
+      // limit.
       log.write(`${'x'.repeat((1 << 20) - 'first line\n'.length - 1)}\n`);
       log.write('one too many\n');
       expect(log.droppedLines).to.equal(1);

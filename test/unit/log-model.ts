@@ -1,10 +1,10 @@
-/** What a log has to hold of its groups, told in the plainest way: every entry by itself. For the property test of the log. */
+/** A reference model of one Raft group's entries in the write-ahead log, for the log's property test. */
 import type { CheckpointEntry, LogLocation, StartRecord } from '../../node/storage/log.js';
 import type { TestEntryBatch } from './log-world.js';
 
 export interface ModelEntry {
   readonly term: number;
-  /** null for one that is on its way to the disk. */
+  /** The entry's location on disk, or null while its write is in flight. */
   readonly place: LogLocation | null;
 }
 
@@ -12,14 +12,14 @@ export class GroupLogModel {
   checkpoint: CheckpointEntry = { index: 0, term: 0 };
   released = 0;
   entries = new Map<number, ModelEntry>();
-  /** Entries that contradict the checkpoint: the log forgets them with its next batch. */
+  /** Entries that conflict with the checkpoint. The log discards them with its next write batch. */
   discarded = new Map<number, ModelEntry>();
 
   get last(): number {
     return Math.max(this.checkpoint.index, ...this.entries.keys());
   }
 
-  /** The term of what stands at `index`, of the checkpoint too. */
+  /** Returns the term of the entry or checkpoint at `index`, or 0 if there is none. */
   termAt(index: number): number {
     return index === this.checkpoint.index ? this.checkpoint.term : (this.entries.get(index)?.term ?? 0);
   }
@@ -31,7 +31,7 @@ export class GroupLogModel {
     });
   }
 
-  /** A snapshot stands in for the log. */
+  /** Applies a snapshot's start record: drops the entries that it covers, or all entries if the terms differ. */
   applyStart({ index, term }: StartRecord | CheckpointEntry): void {
     const matches = this.entries.get(index)?.term === term;
     for (const at of [...this.entries.keys()]) if (!matches || at <= index) this.entries.delete(at);
@@ -42,7 +42,7 @@ export class GroupLogModel {
     for (let at = first; at < first + count; at++) this.entries.set(at, { term, place });
   }
 
-  /** The log is read again: it goes where it does not continue its checkpoint. */
+  /** Models recovery: the entries are discarded if they do not continue the checkpoint. */
   recover(): void {
     const { index, term } = this.checkpoint;
     if (index === 0 || this.entries.size === 0) return;
@@ -52,14 +52,14 @@ export class GroupLogModel {
     this.entries.clear();
   }
 
-  /** Terms behind the checkpoint: what recovery has to tell. */
+  /** Returns the terms of the entries after the checkpoint, which recovery must return. */
   termsAfterCheckpoint(): number[] {
     const terms: number[] = [];
     for (let at = this.checkpoint.index + 1; this.entries.has(at); at++) terms.push(this.entries.get(at)?.term ?? 0);
     return terms;
   }
 
-  /** The oldest segment that the group needs. */
+  /** Returns the ID of the oldest segment that the Raft group still needs. */
   oldestSegment(): number {
     let oldest = Number.POSITIVE_INFINITY;
     for (const [at, { place }] of [...this.entries, ...this.discarded])

@@ -1,4 +1,7 @@
-/** The log against a model, through any history of appends, checkpoints, snapshots, releases, deaths and power cuts. */
+/**
+ * Compares the write-ahead log with a model under random appends, checkpoints, snapshots, releases, crashes and power
+ * failures.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { StartRecord } from '../../node/storage/log.js';
@@ -10,14 +13,16 @@ const GROUPS = ['c', 's0', 's1'] as const;
 const group = fc.constantFrom(...GROUPS);
 const share = fc.integer({ min: 0, max: 4 }).map((fourths) => fourths / 4);
 
-/** Entries that follow the log, or replace its last `back` entries behind the checkpoint. */
+/** Entries that extend the log, or overwrite up to `back` of its last entries after the checkpoint. */
 const append = fc.record({
   group,
   count: fc.integer({ min: 1, max: 4 }),
   fill: fc.nat(3000),
   back: fc.oneof({ weight: 4, arbitrary: fc.constant(0) }, { weight: 1, arbitrary: fc.nat(5) }),
 });
-/** A snapshot some entries behind the checkpoint; of what is in the log, or of something else. */
+/**
+ * A snapshot `ahead` entries after the checkpoint. If `same` is true, its term matches the log's entry at that index.
+ */
 const snapshot = fc.record({ group, ahead: fc.integer({ min: 1, max: 12 }), same: fc.boolean() });
 const step = fc.oneof(
   { weight: 10, arbitrary: fc.record({ kind: fc.constant('append' as const), append }) },
@@ -31,7 +36,7 @@ const step = fc.oneof(
       append,
       snapshot: fc.option(snapshot),
       steps: fc.nat(20),
-      // 0: the process dies and the power stays on.
+      // Seed 0 means a process crash without a power failure.
       seed: fc.nat(9999),
     }),
   },
@@ -85,7 +90,7 @@ class LogTrial {
     this.#checkReads();
   }
 
-  /** Dies with an append on its way, and perhaps a snapshot that is in the checkpoint already. */
+  /** Crashes with an append in flight, and optionally with a snapshot that is already stored as the checkpoint. */
   #crash(action: Extract<Step, { kind: 'crash' }>): void {
     const { fixture } = this;
     const starts = action.snapshot === null ? [] : [this.#installSnapshot(action.snapshot)];
@@ -116,13 +121,13 @@ class LogTrial {
       if (runs[0] !== undefined) expect(runs[0].first).to.equal(checkpoint.index + 1);
       for (const { first, count, term, location } of runs)
         for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
-      // To be told anew.
+      // The release index is not persisted, so it must be set again after recovery.
       fixture.log.release(name, model.released);
     }
     fixture.time.settle();
   }
 
-  /** Segments stand in a row, as many as are needed and no more. */
+  /** Asserts that the segments are consecutive and that only the needed segments remain. */
   #checkSegments(): void {
     const { fixture } = this;
     const ids = fixture.fileNames().flatMap((name) => parseSegmentName(name)?.id ?? []);
@@ -134,7 +139,7 @@ class LogTrial {
     expect(fixture.log.findPin() === null).to.equal(oldest === newest);
   }
 
-  /** Nothing that is not released is lost. */
+  /** Asserts that every unreleased entry is still readable. */
   #checkReads(): void {
     const { fixture } = this;
     for (const [name, model] of this.#models)
@@ -148,7 +153,7 @@ class LogTrial {
       }
   }
 
-  /** A snapshot comes into the checkpoint. */
+  /** Stores a snapshot as the Raft group's checkpoint, and returns the matching start record. */
   #installSnapshot({ group, ahead, same }: Snapshot): StartRecord {
     const model = this.#model(group);
     const index = model.checkpoint.index + ahead;
@@ -165,7 +170,7 @@ class LogTrial {
     this.fixture.checkpoints.set(name, checkpoint);
   }
 
-  /** Each run has a term of its own. */
+  /** Builds an entry batch with a new term, which identifies the batch. */
   #nextBatch({ group, count, fill, back }: Append): TestEntryBatch {
     const { checkpoint, last } = this.#model(group);
     const first = Math.max(checkpoint.index, last - back) + 1;

@@ -1,4 +1,4 @@
-/** Recovery of the log: a batch cut short by a power cut goes, without a trace; damage anywhere is refused, never skipped. */
+/** Tests log recovery: a torn last write batch is discarded completely, and any other corruption fails the recovery. */
 import { crc32 } from 'node:zlib';
 import { expect } from 'chai';
 import { entryBatch, LogFixture, summarize } from './log-world.js';
@@ -6,7 +6,10 @@ import { entryBatch, LogFixture, summarize } from './log-world.js';
 const SECTOR_BYTES = 512;
 const SEGMENT_BYTES = 8192;
 
-/** A log of one segment: two batches of a sector each, then one of six sectors whose third is all zero. */
+/**
+ * Creates a log with one segment: two write batches of one sector each, then one of six sectors whose third sector is
+ * all zeros.
+ */
 function logWithThreeBatches(): { fixture: LogFixture; end: number[] } {
   const fixture = new LogFixture(SEGMENT_BYTES).open();
   const end = [SECTOR_BYTES];
@@ -29,7 +32,7 @@ const WITH_ALL_BATCHES = { ...WITHOUT_LAST_BATCH, c: 'term 1 for n1, 1-2 3-3 4-4
 
 const isZero = (bytes: Buffer): boolean => bytes.every((byte) => byte === 0);
 
-/** The sectors that hold only zeros, counted from 0. */
+/** Returns the zero-based numbers of the sectors that contain only zeros. */
 function zeroSectorsOf(bytes: Buffer): number[] {
   const sectorNumbers: number[] = [];
   for (let at = 0; at < bytes.length; at += SECTOR_BYTES)
@@ -44,7 +47,9 @@ function* subsets<T>(items: readonly T[]): Generator<T[]> {
 
 describe('write-ahead log recovery', () => {
   describe('with a torn last write batch', () => {
-    /** Zeroes sectors of the last batch, opens the log, and looks at everything that must hold. */
+    /**
+     * Zeroes the `lost` sectors of the last write batch, and asserts that recovery durably removes exactly that batch.
+     */
     function expectLastBatchDiscarded(lost: readonly number[]): void {
       const { fixture, end } = logWithThreeBatches();
       const [, , from = 0] = end;
@@ -66,7 +71,7 @@ describe('write-ahead log recovery', () => {
     }
 
     it('keeps exactly the earlier write batches, for any set of missing sectors', () => {
-      // Sector 5 of the file is zero by right.
+      // Sector 5 of the file legitimately contains only zeros.
       for (const lost of subsets([3, 4, 6, 7, 8])) expectLastBatchDiscarded(lost);
     });
 
@@ -115,7 +120,10 @@ describe('write-ahead log recovery', () => {
       expect(summarize(fixture.recovered)).to.deep.equal({ ...WITHOUT_LAST_BATCH, c: 'term 1 for n1, 1-2 3-3 4-4' });
     });
 
-    /** A log of two segments, with one batch of several sectors in the second. `last` is its only entry. */
+    /**
+     * Creates a log whose second segment has one write batch of several sectors. `last` is the index of that batch's
+     * only entry.
+     */
     function logWithNewSegment(): { fixture: LogFixture; last: number } {
       const { fixture } = logWithThreeBatches();
       let last = 4;
@@ -123,7 +131,10 @@ describe('write-ahead log recovery', () => {
       return { fixture, last };
     }
 
-    /** As before, but the first sector of that batch was never written. Nor was there a third segment: that is made when it is durable. */
+    /**
+     * Creates and recovers a log in which the first sector of the second segment's only write batch was never written.
+     * The third segment is absent, because the log creates it only once that batch is durable.
+     */
     function logWithTornNewSegment(): { fixture: LogFixture; last: number } {
       const { fixture, last } = logWithNewSegment();
       fixture.kill().remove(3).overwrite(2, SECTOR_BYTES, Buffer.alloc(SECTOR_BYTES)).open();
@@ -189,7 +200,7 @@ describe('write-ahead log recovery', () => {
   });
 
   describe('with corrupt data', () => {
-    /** Flips each bit of a range, one at a time, and expects the log to be refused, unchanged. */
+    /** Flips each bit of a byte range in turn, and asserts that recovery fails without modifying the segment. */
     function expectEveryFlipDetected(fixture: LogFixture, segment: number, from: number, to: number): void {
       fixture.kill();
       const before = fixture.contents(segment);
@@ -226,7 +237,8 @@ describe('write-ahead log recovery', () => {
         fixture.disk.flip(fixture.path(1), bit);
         const outcome = fixture.tryOpen();
         fixture.time.settle();
-        // In the place of a head it could be a head: that is refused. Elsewhere it is cleared.
+        // A flipped bit in the first unused sector could be a batch header, so recovery fails. Later sectors are
+        // erased.
         if (outcome.error) fixture.disk.flip(fixture.path(1), bit);
         else expect(summarize(fixture.recovered)).to.deep.equal(WITH_ALL_BATCHES);
         expect(outcome.error === null, `bit ${bit}`).to.equal(bit >= ((end[3] ?? 0) + SECTOR_BYTES) * 8);
@@ -234,7 +246,7 @@ describe('write-ahead log recovery', () => {
       }
     });
 
-    /** A log of several segments; the last batch of the first one has room for its record and more. */
+    /** Creates a log of several segments. The first segment has unused space after its last record. */
     function logWithManySegments(): { fixture: LogFixture; last: number } {
       const fixture = new LogFixture(4096).open();
       let last = 0;
@@ -283,7 +295,7 @@ describe('write-ahead log recovery', () => {
       for (const missing of [1, 2, 3]) {
         const { fixture } = logWithManySegments();
         fixture.kill().remove(missing);
-        // What stands first may be any, but then it shows that entries are missing before it.
+        // The log can start with any segment, so a missing first segment shows as missing entries before segment 2.
         expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(missing === 1 ? 2 : missing) });
       }
     });
@@ -368,7 +380,7 @@ describe('write-ahead log recovery', () => {
     fixture.time.settle();
     expect(fixture.fileNames()).to.deep.equal(['0000000001.log']);
     fixture.kill();
-    // The next segment, whose making syncs the folder, is not done in time.
+    // Delay the preallocation of the next segment, which would also sync the directory.
     fixture.disk.faults.slow({ operation: 'write', path: '0000000002', ms: 1000 });
     fixture.open();
     fixture.append([entryBatch('c', 1)]);

@@ -1,4 +1,6 @@
-/** Log that is given back: what nobody needs goes from the front, what anybody needs stays, whatever happens meanwhile. */
+/**
+ * Tests log compaction: unneeded segments are deleted oldest first, and needed segments survive any concurrent fault.
+ */
 import { expect } from 'chai';
 import type { LogLocation } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
@@ -10,7 +12,7 @@ describe('write-ahead log compaction', () => {
     fixture = new LogFixture(4096).open();
   });
 
-  /** Appends entries of `group` from `first` on, two a segment; their places. */
+  /** Appends `count` entries from index `first`, two per segment, and returns their locations. */
   const appendMany = (group: string, first: number, count: number): LogLocation[] => {
     const places: LogLocation[] = [];
     for (let i = first; i < first + count; i++)
@@ -190,7 +192,7 @@ describe('write-ahead log compaction', () => {
         setCheckpoint('s0', 1);
         fixture.log.release('s0', 1);
         fixture.log.release('c', 9);
-        // An append and the next segment come in between.
+        // An append and a segment switch run concurrently with the deletions.
         fixture.log.append(
           { hardStates: [vote('c', 2, 'n1')], starts: [], entryBatches: [entryBatch('c', 13, 1, { fill: 3000 })] },
           () => {},

@@ -1,4 +1,4 @@
-/** The log in more than one file: each is there before it is needed, says all that it has to, and few are kept open. */
+/** Tests log segments: each is preallocated and starts with all hard states, and few files stay open. */
 import { expect } from 'chai';
 import type { LogLocation } from '../../node/storage/log.js';
 import { entryBatch, LogFixture, summarize, vote } from './log-world.js';

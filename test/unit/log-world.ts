@@ -1,4 +1,4 @@
-/** A few words for tests of the log: a node's disk, its log, power cuts, and bytes changed behind its back. */
+/** Fixture for tests of the write-ahead log: a simulated disk, crashes, power failures and corruption. */
 import { expect } from 'chai';
 import { StorageError } from '../../node/storage/errors.js';
 import {
@@ -18,7 +18,7 @@ import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
 export const LOG_DIRECTORY = '/data/n1/log';
 
-/** A run of the tests: 16 bytes of head, the group, and filling without zeros in it. */
+/** Builds a test entry batch: a 16-byte header, the Raft group's name, and filler without zero bytes. */
 export function entryBatch(group: string, first: number, count = 1, options: { term?: number; fill?: number } = {}) {
   const bytes = Buffer.alloc(16 + group.length + (options.fill ?? 20 * count), `${group}${first}.`);
   bytes.writeUInt32BE(first, 0);
@@ -29,10 +29,9 @@ export function entryBatch(group: string, first: number, count = 1, options: { t
   return { group, first, count, term: options.term ?? 1, bytes };
 }
 
-/** A run as the tests hand it in. */
 export type TestEntryBatch = ReturnType<typeof entryBatch>;
 
-/** A hard state of the tests. */
+/** Builds a Raft hard state. */
 export function vote(group: string, term: number, candidate: string): GroupHardState {
   return { group, term, vote: candidate };
 }
@@ -42,7 +41,7 @@ export function parseBatchHeader(bytes: Buffer): EntryBatchHeader {
   return { group, first: bytes.readUInt32BE(0), count: bytes.readUInt32BE(4), term: bytes.readUInt32BE(8) };
 }
 
-/** What was recovered, short: `{ c: 'term 3 for n1, 1-4 5-5' }`. */
+/** Summarizes the recovered state of each Raft group, as in `{ c: 'term 3 for n1, 1-4 5-5' }`. */
 export function summarize(recovered: RecoveredGroups<EntryBatchHeader>): Record<string, string> {
   const groups = [...recovered].sort(([a], [b]) => (a < b ? -1 : 1));
   return Object.fromEntries(
@@ -62,7 +61,7 @@ export class LogFixture {
   readonly fatalErrors: FileError[] = [];
   readonly segment_bytes: number;
   recovered: RecoveredGroups<EntryBatchHeader> = new Map();
-  /** What checkpoints stand in for when the log is opened. */
+  /** The checkpoint of each Raft group, which is passed to the log when it opens. */
   readonly checkpoints = new Map<string, CheckpointEntry>();
   #opened: WriteAheadLog | null = null;
 
@@ -79,7 +78,7 @@ export class LogFixture {
     return this.#opened !== null;
   }
 
-  /** Starts opening; what it comes to is there once the time has run. */
+  /** Starts opening the log. The returned object holds the error, if any, once simulated time has run. */
   tryOpen(): { error: FileError | null } {
     const outcome: { error: FileError | null } = { error: null };
     const { files, time, segment_bytes, checkpoints } = this;
@@ -103,7 +102,7 @@ export class LogFixture {
     return outcome;
   }
 
-  /** Opens the log and lets the background work end. */
+  /** Opens the log and waits for its background work to finish. */
   open(): this {
     const outcome = this.tryOpen();
     this.time.settle();
@@ -112,7 +111,7 @@ export class LogFixture {
     return this;
   }
 
-  /** How the log is refused. */
+  /** Asserts that opening the log fails with a storage error, and returns that error. */
   expectOpenError(): StorageError {
     const outcome = this.tryOpen();
     this.time.settle();
@@ -122,7 +121,7 @@ export class LogFixture {
     return outcome.error;
   }
 
-  /** Appends runs and lets them become durable. */
+  /** Appends entry batches and waits until they are durable. */
   append(entryBatches: TestEntryBatch[], hardStates: GroupHardState[] = [], starts: StartRecord[] = []): LogLocation[] {
     let result: LogLocation[] | null = null;
     this.log.append({ hardStates, starts, entryBatches }, (places) => {
@@ -133,7 +132,7 @@ export class LogFixture {
     return result;
   }
 
-  /** The bytes at a place, or the code of the error. */
+  /** Returns the bytes at a log location, or the error code. */
   read(place: LogLocation): Buffer | string | undefined {
     let result: Buffer | string | undefined;
     this.log.read(place, (error, bytes) => {
@@ -143,7 +142,7 @@ export class LogFixture {
     return result;
   }
 
-  /** The process ends without a word; the page cache stays. */
+  /** Simulates a process crash. The page cache survives. */
   kill(): this {
     this.disk.kill();
     this.files = this.disk.mount();
@@ -151,7 +150,7 @@ export class LogFixture {
     return this;
   }
 
-  /** The power goes: what was not synced is lost, or meets the fate that is given or drawn. */
+  /** Simulates a power failure. Unsynced writes are lost by default; otherwise `fate` or the random `seed` decides. */
   crash(options: { fate?: CrashOutcome; seed?: number } = { fate: 'lost' }): this {
     const { fate, seed = 1 } = options;
     this.disk.crash(fate === undefined ? { random: xorshiftRandom(seed) } : { random: xorshiftRandom(seed), fate });
@@ -168,7 +167,7 @@ export class LogFixture {
     return this.disk.contents(this.path(segment));
   }
 
-  /** Changes bytes of a segment, durably. */
+  /** Durably overwrites bytes of a segment. */
   overwrite(segment: number, offset: number, bytes: Buffer): this {
     this.#withFile(segment, (file) => file.write(offset, bytes, () => file.sync(() => file.close(() => {}))));
     return this;

@@ -1,4 +1,4 @@
-/** The log: what it was told is durable is there after any restart, in order, and its faults are never hidden. */
+/** Tests the write-ahead log: acknowledged appends survive any restart in order, and faults are always reported. */
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -248,7 +248,7 @@ describe('write-ahead log', () => {
     const bytes = await Promise.all(places.map(read));
     expect(bytes.every((item, i) => runs[i]?.bytes.equals(item))).to.equal(true);
     second?.log.release('c', 299);
-    // The one that is written to, and the next.
+    // Only the active and the preallocated segment remain.
     while (readdirSync(options.directory).length > 2) await new Promise((done) => setTimeout(done, 5));
     await new Promise<void>((done) => second?.log.close(done));
     rmSync(root, { recursive: true });
@@ -279,7 +279,7 @@ describe('write-ahead log', () => {
         for (const item of steps) {
           const last = acknowledged.length;
           if (item.kind === 'append') {
-            // Now and then replaces the last entries, as a new leader does.
+            // Occasionally overwrite the last entry, as a new leader does.
             const first = Math.max(1, last + 1 - (item.first === 3 ? 1 : 0));
             term++;
             fixture.append([entryBatch('c', first, 1, { term, fill: item.fill })]);

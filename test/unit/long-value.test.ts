@@ -1,4 +1,4 @@
-/** Values that are taken out on the screen: long ones can be read to their end, since they are nowhere else any more. */
+/** Tests that the TUI shows long dequeued values in full, because they are no longer stored anywhere else. */
 import { expect } from 'chai';
 import { formatValue } from '../../tui/grammar/index.js';
 import { successReply } from '../../tui/session/execute.js';
@@ -35,7 +35,7 @@ describe('long values in the TUI', () => {
       const last = rows.pop();
       expect(first).to.match(/^ {2}✓ [\d.]+ [km]?B +n1 2\.0ms$/i);
       expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp scrolls to the start$/i);
-      // Spaces at the end of a row are not drawn.
+      // Trailing spaces in a row are not rendered.
       expect(rows.join('').replaceAll(' ', '')).to.equal(formatValue(value).replaceAll(' ', ''));
       for (const row of rows) expect(displayWidth(row)).to.be.at.most(WIDTH);
     });

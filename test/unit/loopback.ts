@@ -1,4 +1,7 @@
-/** One process on a simulated network without delays: for tests of what runs over connections. Nothing happens but when it is told to. */
+/**
+ * One process on a simulated network without latency, for tests of code that uses connections. Events run only when the
+ * test advances time.
+ */
 import type { Env, Network, Random, Scheduler } from '../../protocol/env.js';
 import { SimulatedNetwork } from '../simulation/network.js';
 import { SimulatedTime, seededRandom } from '../simulation/time.js';
@@ -17,12 +20,12 @@ export class Loopback implements Env {
     this.network = network.forProcess(process);
   }
 
-  /** Everything that can happen now happens. */
+  /** Runs all events that are due, without advancing time. */
   settle(): void {
     while (this.#time.step(this.#time.now()));
   }
 
-  /** Lets `ms` pass. */
+  /** Runs all events that are due within `ms`. */
   advance(ms: number): void {
     for (const end = this.#time.now() + ms; this.#time.step(end); );
   }

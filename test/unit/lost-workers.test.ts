@@ -1,4 +1,7 @@
-/** What becomes of messages whose workers die: nobody is blamed for what he never had, and of several only the one that kills its workers. */
+/**
+ * Tests redelivery after a worker dies. A message counts as failed only if the worker received it, and of several
+ * messages only the poison message is dead-lettered.
+ */
 import { expect } from 'chai';
 import { ANN, BEN, createQueueShard, decodeDeliveries, PRODUCER, servedWaiters } from './work-shard.js';
 
@@ -89,7 +92,10 @@ describe('message redelivery', () => {
   });
 
   describe('worker that dies with several messages in flight', () => {
-    /** Workers that are started again and again: one of the messages kills whoever has it. All that were done. */
+    /**
+     * Runs up to `times` successive workers, each of which dies on receiving `poison`. Returns the values of the
+     * completed messages.
+     */
     function runWorkers(
       { replica, consume, ack, end }: ReturnType<typeof createQueueShard>,
       poison: string,

@@ -1,4 +1,4 @@
-/** The group `c` of a fake cluster with the real state machine behind it: sessions, lanes, locks and semaphores as nodes apply them. */
+/** A fake cluster's coordination group, backed by the real state machine for sessions, lanes, locks and semaphores. */
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { Outcome as Applied } from '../../node/services/machine.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
@@ -8,7 +8,7 @@ import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { FakeGroup, type FakeOutcome } from './fake-group.js';
 
-/** The group. Cluster time is that of the world. */
+/** A coordination group whose cluster time is the time of the given scheduler. */
 export class MachineGroup extends FakeGroup {
   readonly #machine = createCoordinationMachine().machine;
   readonly #scheduler: Scheduler;
@@ -30,10 +30,9 @@ export class MachineGroup extends FakeGroup {
     this.#applyEntry(encodeExpireEntry([session]));
   }
 
-  /** Waits run out by ticks. */
+  /** Does nothing, because tick entries time out the waiting requests. */
   override timeOut(): void {}
 
-  /** Answers a read. */
   read<N extends OperationName>(name: N, argument: ArgumentOf<N>): unknown {
     const outcome = this.#machine.read(OPERATIONS[name].number, encode(argument));
     if (outcome.form !== 'result') throw new Error(`${name}: ${JSON.stringify(outcome)}`);

@@ -1,4 +1,4 @@
-/** The manual's pages are reachable from the README, and their links and npm scripts exist. */
+/** Tests that the manual's pages are reachable from the README, and that their links and npm scripts exist. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
@@ -17,7 +17,7 @@ const PAGES = [
   ),
 ];
 
-/** The relative links of a page, with paths from the project's root. */
+/** Returns the relative links of a page, with paths relative to the project root. */
 function linksOf(page: string): { path: string; anchor: string | undefined }[] {
   const prose = withoutCodeBlocks(read(page)).replace(/`[^`\n]*`/g, '');
   return [...prose.matchAll(/\]\((?![a-z]+:)([^)#\s]*)(?:#([^)\s]*))?\)/g)].map(([, path, anchor]) => ({
@@ -26,7 +26,7 @@ function linksOf(page: string): { path: string; anchor: string | undefined }[] {
   }));
 }
 
-/** The anchors that GitHub derives from a page's headings. It numbers the repeats of a heading. */
+/** Returns the anchors that GitHub derives from a page's headings. GitHub numbers repeated headings. */
 function anchorsOf(page: string): string[] {
   const slugs = [...withoutCodeBlocks(read(page)).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
     heading

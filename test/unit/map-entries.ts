@@ -1,6 +1,5 @@
 /**
- * Entries about the map of the cluster as a fuzzer makes them that looks at the map: most of them do something, others come late, or name
- * whom nobody knows.
+ * Generates random log entries for the cluster map. Most have an effect; the others are stale or name unknown nodes.
  */
 import fc from 'fast-check';
 import {
@@ -19,7 +18,7 @@ import { commandEnvelope } from './replica.js';
 const id = fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5');
 const shard = fc.constantFrom('s0', 's1', 's2');
 const ids = fc.array(id, { maxLength: 4 });
-/** How much older than the map is what a proposal rests on. */
+/** How far a proposal's epoch or index lags behind the current cluster map. */
 const late = fc.constantFrom(0, 0, 0, 0, 1, 2);
 
 const step = fc.oneof(
@@ -31,10 +30,10 @@ const step = fc.oneof(
   { weight: 4, arbitrary: fc.record({ gone: id, late }) },
 );
 
-/** Things that happen. */
+/** Generates sequences of membership and placement changes. */
 export const mapSteps = fc.array(step, { maxLength: 120, size: 'max' });
 
-/** Their entries, without time between them. First comes a session, which sends the commands. */
+/** Converts steps to log entries, after an entry that opens the session for the commands. Time does not advance. */
 export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<infer S> ? S : never)[]): Buffer[] {
   const { machine, cluster } = createCoordinationMachine();
   const entries: Buffer[] = [];

@@ -1,4 +1,7 @@
-/** The leader of `c` and the map: it goes by what the map says, and by who is there now. */
+/**
+ * Tests how the coordination group's leader chooses voters and shard replicas from the cluster map and the nodes'
+ * liveness.
+ */
 import { expect } from 'chai';
 import { PlacementController } from '../../node/placement/map-keeper.js';
 import type { Members } from '../../node/raft/types.js';
@@ -7,25 +10,28 @@ import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from './map-words.js';
 
 const REPLACE_MS = 60_000;
 
-/** A leader of `c` whose proposals are committed at once, and whose shards are at once where they shall be, unless that node is down. */
+/**
+ * Simulates the coordination group's leader. Proposals commit immediately, and a shard moves immediately unless a new
+ * replica's node is down.
+ */
 class PlacementFixture {
   readonly c = new ClusterMapFixture();
-  /** Who was to vote in `c`, each time that it was said. */
+  /** History of the target voter sets of the coordination group. */
   readonly voterTargets: string[] = [];
-  /** Who is under repair, and waits for all others. */
+  /** Nodes that are under repair and wait for all other members. */
   readonly repairing = new Set<string>();
-  /** Who has files that too few of the others have. */
+  /** Nodes that store files with too few copies on other nodes. */
   readonly lastCopies = new Set<string>();
-  /** Those who have lost their votes are no learners yet: that takes another entry. */
+  /** If true, demoted voters are not learners yet, because that takes another log entry. */
   isBetweenRoles = false;
-  /** Who has a link all the same when it does not answer. */
+  /** Nodes whose link counts as up even while they are unresponsive. */
   readonly linked = new Set<string>();
-  /** Who answers no more, and since when. */
+  /** The time at which each unresponsive node went down. */
   readonly #down = new Map<string, number>();
   readonly #controller: PlacementController;
-  /** Since when each takes part in `c`. */
+  /** The time at which each node joined the coordination group. */
   readonly #joinedAt = new Map<string, number>();
-  /** Where each shard is. */
+  /** The current replica nodes of each shard. */
   readonly #currentNodes = new Map<string, readonly string[]>();
   #now = 0;
   #target: Members = { voters: INITIAL_MEMBERS, learners: [] };
@@ -62,13 +68,13 @@ class PlacementFixture {
     });
   }
 
-  /** Something has happened; then lets time pass. */
+  /** Notifies the controller of a change, then advances time. */
   notifyAndAdvance(ms: number): this {
     this.#controller.requestCheck();
     return this.advance(ms);
   }
 
-  /** Lets time pass, with a turn whenever one is due. */
+  /** Advances time, and runs the controller at each of its deadlines. */
   advance(ms: number): this {
     const until = this.#now + ms;
     for (let due = this.#now; due <= until; due = Math.max(this.#controller.deadline(), this.#now + 1)) {
@@ -80,7 +86,7 @@ class PlacementFixture {
     return this;
   }
 
-  /** Shards that are where they shall be: a new replica has to be filled. */
+  /** Returns the shards that have reached their target nodes. A new replica must be up to catch up. */
   #arrivedShards(): [group: string, epoch: number][] {
     const arrived = [...this.c.map.placements()].filter(({ group, replicas }) => {
       const current = this.#currentNodes.get(group) ?? INITIAL_MEMBERS;
@@ -104,17 +110,17 @@ class PlacementFixture {
     return [...this.#target.voters].sort();
   }
 
-  /** Those that have replicas, or shall have some. */
+  /** The nodes to which the cluster map assigns at least one replica. */
   get nodes(): ReadonlySet<string> {
     return new Set([...this.c.map.placements()].flatMap(({ replicas }) => replicas));
   }
 
-  /** Shards that are on a node, or shall be. */
+  /** Returns the shards that the cluster map assigns to a node. */
   shardsOn(id: string): string[] {
     return [...this.c.map.placements()].filter(({ replicas }) => replicas.includes(id)).map(({ group }) => group);
   }
 
-  /** How many replicas there are of each shard, without repetition. */
+  /** The distinct replica counts of all shards. */
   get replicaCounts(): number[] {
     return [...new Set([...this.c.map.placements()].map(({ replicas }) => replicas.length))];
   }

@@ -1,4 +1,7 @@
-/** Words for tests of the map of the cluster: group `c`, founded with three nodes, and a client that speaks for whoever comes and goes. */
+/**
+ * Fixture for cluster map tests: a coordination group with three initial members, and a client that sends joins and
+ * leaves.
+ */
 import {
   encodeBootstrapEntry,
   encodePlaceEntry,
@@ -10,15 +13,15 @@ import {
 import type { MachineLimits } from '../../node/services/machines.js';
 import { type CommandHandle, LockGroup, type LockSession } from './lock-words.js';
 
-/** A node as it comes with the data that it has: 'n1' listens at port 7101. */
+/** Returns a test node's [ID, address, incarnation]. Node 'n1' listens on port 7101. */
 export function testMember(id: string): JoiningNode {
   return [id, `127.0.0.1:${7100 + Number(id.slice(1))}`, `data-of-${id}`];
 }
 
-/** Those that found the cluster. */
+/** The nodes that bootstrap the cluster. */
 export const INITIAL_MEMBERS = ['n1', 'n2', 'n3'];
 
-/** Group `c` and what its map says. */
+/** A coordination group with helpers to change and inspect its cluster map. */
 export class ClusterMapFixture {
   readonly group: LockGroup;
   readonly client: LockSession;
@@ -32,7 +35,7 @@ export class ClusterMapFixture {
     return this.group.coordination.cluster;
   }
 
-  /** Index of the last entry. */
+  /** Index of the last log entry. */
   get index(): number {
     return this.group.c.index;
   }
@@ -57,7 +60,7 @@ export class ClusterMapFixture {
     return this.applyEntry(encodeSettledEntry([[group, epoch]]));
   }
 
-  /** Removes members as a leader does that sees them leaving now. */
+  /** Completes the removal of leaving members, as the leader does. */
   completeRemoval(...ids: string[]): this {
     return this.applyEntry(encodeRemovalEntry(ids.map((id) => [id, this.map.member(id)?.since ?? 0])));
   }
@@ -67,13 +70,13 @@ export class ClusterMapFixture {
     return this;
   }
 
-  /** States of all whose names are known: 'n1 member'. */
+  /** Returns the state of every known node, as in 'n1 member'. */
   memberStates(): string[] {
     const rows = this.group.c.query('member.list', []) as [string, string, string, string, number][];
     return rows.map(([id, , , state]) => `${id} ${state}`);
   }
 
-  /** A placement in words: 'n1 n2 n3, led by n1, epoch 2, settled'. */
+  /** Formats a shard's placement, as in 'n1 n2 n3, led by n1, epoch 2, settled'. */
   describePlacement(group: string): string | undefined {
     const placement = this.map.placement(group);
     if (placement === undefined) return undefined;

@@ -1,4 +1,7 @@
-/** The store of messages: bodies come and go between memory and the state store, and nobody can tell by what is answered. */
+/**
+ * Tests that the message store evicts message bodies to the state store and reads them back without changing any
+ * result.
+ */
 import { expect } from 'chai';
 import { MessageStore } from '../../node/services/messages/messages.js';
 import { type ComparableRow, comparableRows } from './message-store-rows.js';
@@ -198,7 +201,7 @@ describe('message store paging', () => {
   });
 
   describe('prefetching', () => {
-    /** A store of queues with 4,000 messages of 256 bytes each, all bodies away. */
+    /** Creates a store in which each queue has 4,000 messages of 256 bytes, with all bodies evicted. */
     function storeWithEvictedBodies(...queues: string[]) {
       const { stateStore, store } = createMessageStore();
       for (const queue of queues) fill(store, 1, 4000, 256, queue);
@@ -260,7 +263,7 @@ describe('message store paging', () => {
   });
 });
 
-/** A store with these rows. */
+/** Creates a message store from the given rows. */
 function storeFromRows(rows: readonly ComparableRow[]): MessageStore {
   const store = new MessageStore();
   for (const [key, value] of rows) store.load(Buffer.from(key, 'hex'), Buffer.from(value, 'latin1'));

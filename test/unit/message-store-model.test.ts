@@ -1,4 +1,4 @@
-/** The store of messages against a list that is copied at every cut, whatever is done to both. */
+/** Compares the message store, under random operations, with plain lists that are copied at every checkpoint. */
 
 import { expect } from 'chai';
 import fc from 'fast-check';
@@ -36,12 +36,12 @@ type Step =
 interface ModelMessage {
   readonly id: number;
   readonly body: Buffer;
-  /** How often it was lent, and whether it is now. */
+  /** Number of times that the message was reserved for delivery. */
   readonly deliveries: number;
   readonly isReserved: boolean;
 }
 
-/** Queues of a model, by name, their messages by id. */
+/** The model's queues by name. Each list is ordered by message ID. */
 type ModelQueues = Map<string, ModelMessage[]>;
 
 const QUEUES = ['jobs', 'a', 'jobs-2'];
@@ -103,15 +103,15 @@ const steps = fc.array(
   { maxLength: 60, size: 'max' },
 );
 
-/** The store, and next to it lists. */
+/** Applies each step to both the message store and the model. */
 class StoreAndModel {
   readonly stateStore = new FakeMessageStateStore();
   store = new MessageStore(this.stateStore.read);
   lists: ModelQueues = emptyLists();
-  /** The lists as they were at the cut under way, and at the last one that was flushed. */
+  /** The model's state at the start of the checkpoint in progress, if any. */
   atCheckpoint: ModelQueues | undefined;
   flushed: ModelQueues = emptyLists();
-  /** Since the last cut. */
+  /** True if a message was appended since the last checkpoint started. */
   #hasAppended = false;
   #nextId = 1;
 
@@ -214,7 +214,7 @@ class StoreAndModel {
     list[at] = { ...item, deliveries: item.deliveries + 1, isReserved: true };
   }
 
-  /** Gives back one of those that are lent; with `which` left out all. */
+  /** Requeues the reserved message that `which` selects, or all reserved messages by default. */
   requeue(name: string, which?: number): void {
     const list = this.#list(name);
     const lent = list.filter((item) => item.isReserved);
@@ -285,7 +285,7 @@ describe('message store under random operations', () => {
   });
 });
 
-/** A store in which these messages are all that ever happened. */
+/** Creates a message store that contains exactly these messages and has no other history. */
 function storeOf(lists: ModelQueues): MessageStore {
   const store = new MessageStore();
   for (const [name, list] of lists)

@@ -1,28 +1,31 @@
-/** Words for tests of the store of messages: a state store as it is on disk, and cuts that are told to it in slices. */
+/** An in-memory state store for message store tests. It receives checkpoints in slices. */
 import { MessageStore } from '../../node/services/messages/messages.js';
 import { BodiesRow, PAGE_KEY, ROW_KIND } from '../../node/services/messages/rows.js';
 import type { RowSink, RowStore } from '../../node/services/part.js';
 
-/** A row as one looks at it. */
+/** A row in comparable form: a hexadecimal key and a latin1 value. */
 export type ComparableRow = readonly [key: string, value: string];
 
-/** What stands in a state store: rows, as told by cuts that were flushed. */
+/** A fake state store that contains the rows of flushed checkpoints. */
 export class FakeMessageStateStore {
-  /** Hexadecimal key -> value. */
+  /** Values by hexadecimal key. */
   readonly rows = new Map<string, Buffer>();
-  /** Bytes that came back one row at a time, and how often. */
+  /** Number of single-row reads. */
   reads = 0;
-  /** Bytes of the values of all rows that were told. */
+  /** Total size of all row values written. */
   bytesWritten = 0;
   #pendingRows: [string, Buffer | null][] = [];
 
-  /** As a store reads a row back. */
+  /** The callback with which a message store reads a row back. */
   readonly read = (key: Buffer): Buffer | undefined => {
     this.reads++;
     return this.rows.get(key.toString('hex'));
   };
 
-  /** Has a part tell rows of the cut under way until a slice of so many bytes is full: true when all are told. */
+  /**
+   * Lets `part` write one slice of about `bytes_max` bytes of the current checkpoint. Returns true once all rows are
+   * written.
+   */
   writeSlice(source: RowStore, bytes_max: number): boolean {
     let bytes = 0;
     const addRow = (key: Buffer, value: Buffer | null) => {
@@ -48,7 +51,7 @@ export class FakeMessageStateStore {
     return source.write(out);
   }
 
-  /** Messages with whose bodies rows were told of the cut under way: queue and id. */
+  /** Returns the queue and ID of each message whose body the current checkpoint has written. */
   messagesWritten(): [string, number][] {
     return this.#pendingRows.flatMap(([hex, value]) => {
       const [queue, firstId, kind] = PAGE_KEY.decode(Buffer.from(hex, 'hex'));
@@ -58,12 +61,12 @@ export class FakeMessageStateStore {
     });
   }
 
-  /** Rows told of the cut under way. */
+  /** Number of rows that the current checkpoint has written. */
   get pendingRowCount(): number {
     return this.#pendingRows.length;
   }
 
-  /** What was told of the cut is in the state store. */
+  /** Commits the rows of the current checkpoint. */
   flush(source: RowStore): void {
     for (const [key, value] of this.#pendingRows) {
       if (value === null) this.rows.delete(key);
@@ -73,12 +76,12 @@ export class FakeMessageStateStore {
     source.onFlushed();
   }
 
-  /** What was told of the cut is lost, as in a power cut. */
+  /** Discards the rows of the current checkpoint, as a power failure would. */
   discardPending(): void {
     this.#pendingRows = [];
   }
 
-  /** Cuts, tells in slices of so many bytes, and flushes: the number of rows told. */
+  /** Runs a whole checkpoint in slices of `bytes_max` bytes, and returns the number of rows written. */
   checkpoint(source: RowStore, bytes_max = 1 << 20): number {
     source.beginCheckpoint();
     while (!this.writeSlice(source, bytes_max));
@@ -87,12 +90,12 @@ export class FakeMessageStateStore {
     return pendingRowCount;
   }
 
-  /** Gives all rows to an empty part. */
+  /** Loads all rows into an empty store. */
   restore(source: RowStore): void {
     for (const key of [...this.rows.keys()].sort()) source.load(Buffer.from(key, 'hex'), this.rows.get(key) as Buffer);
   }
 
-  /** A store that has nothing but its rows. */
+  /** Returns a new message store that is loaded from the stored rows only. */
   loadStore(): MessageStore {
     const store = new MessageStore();
     this.restore(store);
@@ -100,7 +103,7 @@ export class FakeMessageStateStore {
   }
 }
 
-/** The rows of a part, as they come. */
+/** Returns a store's rows in comparable form, in the store's order. */
 export function comparableRows(source: RowStore): ComparableRow[] {
   return [...source.rows()].map(([key, value]) => [key.toString('hex'), value.toString('latin1')]);
 }

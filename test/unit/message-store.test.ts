@@ -1,4 +1,4 @@
-/** The store of messages: what it holds in memory, and what it tells the state store at a cut. */
+/** Tests the message store's memory use and the rows that it writes in a checkpoint. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
@@ -284,7 +284,7 @@ describe('message store', () => {
   });
 });
 
-/** Bytes of JavaScript heap that are really in use. */
+/** Returns the JavaScript heap bytes in use after a garbage collection. */
 function heapUsed(): number {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;

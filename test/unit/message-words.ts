@@ -1,20 +1,20 @@
-/** Words for tests of the store of messages: many messages, each with a body that tells which it is. */
+/** Helpers that fill and drain a message store. Each body is derived from the message's ID. */
 import { MessageStore } from '../../node/services/messages/messages.js';
 import { FakeMessageStateStore } from './message-store-rows.js';
 
-/** A store over a state store, with words to fill and to empty its queues. */
+/** Creates a message store backed by a fake state store. `open` creates another store on the same state store. */
 export function createMessageStore() {
   const stateStore = new FakeMessageStateStore();
   const open = () => new MessageStore(stateStore.read);
   return { stateStore, open, store: open() };
 }
 
-/** Appends messages first .. last, of so many bytes each. */
+/** Appends the messages with IDs `first` to `last`, each with a body of `bytes` bytes. */
 export function fill(store: MessageStore, first: number, last: number, bytes: number, queue = 'jobs'): void {
   for (let id = first; id <= last; id++) store.getOrCreate(queue).append(id, bodyOf(id, bytes));
 }
 
-/** Takes so many from the front, and looks at each. */
+/** Removes `count` messages from the front of the queue, and verifies each body. */
 export function drain(store: MessageStore, count: number, bytes: number, queue = 'jobs'): void {
   for (let i = 0; i < count; i++) {
     const first = store.getOrCreate(queue).firstReady();
@@ -24,7 +24,6 @@ export function drain(store: MessageStore, count: number, bytes: number, queue =
   }
 }
 
-/** The body of this message. */
 export function bodyOf(id: number, bytes: number): Buffer {
   return Buffer.alloc(bytes, `${id};`);
 }

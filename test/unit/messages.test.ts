@@ -1,4 +1,6 @@
-/** The catalogue of messages: every one goes through bytes and back, and nothing else is taken for one. */
+/**
+ * Tests the protocol's message schema: every message round-trips through its encoding, and invalid input is rejected.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encode } from '../../protocol/codec.js';

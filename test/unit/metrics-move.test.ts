@@ -1,4 +1,4 @@
-/** Every metric of a node moves when what it counts happens: deeds in a small simulated cluster, and the metrics that grow by each. */
+/** Tests that every node metric increases when its event occurs, using scenarios in a small simulated cluster. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { hashToString } from '../../node/services/files/rows.js';
@@ -22,10 +22,10 @@ import { MetricsWatchingCluster } from './watched-cluster.js';
 
 const SEED = 1;
 
-/** Rows under which a metric is told besides its own name. */
+/** By metric kind, the suffix of the series that shows an increase. */
 const SERIES_SUFFIXES: Partial<Record<string, string>> = { histogram: '_count', summary: '_count' };
 
-/** A log that is soon given back, in small segments. */
+/** Options for a log with small segments that is compacted early. */
 const SMALL_LOG: SimulationOptions = {
   segment_bytes: 64 << 10,
   budgets: { memory_budget: 1 << 20, log_budget: 256 << 10 },
@@ -33,7 +33,7 @@ const SMALL_LOG: SimulationOptions = {
 
 interface MetricScenario {
   readonly options?: SimulationOptions;
-  /** What happens. The cluster is up, n1 leading both groups, unless the deed is its start. */
+  /** Runs the scenario. Except in the first scenario, the cluster is already up and n1 leads both Raft groups. */
   readonly run: (cluster: MetricsWatchingCluster) => Promise<unknown>;
   readonly increases: readonly MetricName[];
 }
@@ -89,7 +89,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       const client = await cluster.result(cluster.client('a'));
       const queue = client.queue();
       await cluster.result(Promise.all([queue.enqueue('x'), queue.enqueue('y'), queue.dequeue(), queue.size()]));
-      // More than the keepalives of the nodes' caches that may have waited at first.
+      // Send more reads than the cache keepalives that may have been waiting at the start, so that the gauge rises.
       await cluster.result(Promise.all(Array.from({ length: 4 }, () => queue.size())));
       const waiting = [queue.dequeue(), queue.dequeue({ wait_ms: 100 })];
       await cluster.result(Promise.all(waiting));
@@ -246,13 +246,13 @@ const SCENARIOS: Record<string, MetricScenario> = {
       await get('n3');
       await set('second', 'n2');
       await cluster.result(client.admin('evict', { key: 'city' }, { node: 'n2' }));
-      // By now n2 knows another cache that can be its backup; its flush names that.
+      // Wait until n2 has found a backup replica and has named it in a flush.
       await cluster.advance(3000);
       for (const value of ['third', 'fourth']) await set(value, 'n2');
       const [[, , , backup] = []] = cluster.node('n2').cache.host.controller.list('city');
       const killed = cluster.ids.filter((id) => id === 'n2' || cluster.node(id).cache.host.session.id === backup);
       for (const id of killed) cluster.kill(id);
-      // One after the other: the line is an orphan until its backup is known to be gone as well.
+      // Restart the nodes one at a time: the cache line is an orphan until its backup replica is also known to be gone.
       cluster.start('n2');
       await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
       cluster.start(...killed.filter((id) => id !== 'n2'));
@@ -421,7 +421,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
     increases: ['snapshots_unsent_total', 'snapshots_declined_total'],
   },
   'a checkpoint is due and the disk is full': {
-    // The log has room: it is not the first to notice.
+    // Large segments give the log enough space, so the checkpoint is the first to hit the full disk.
     options: { ...SMALL_LOG, segment_bytes: 1 << 20 },
     run: async (cluster) => {
       cluster.disk('n3').faults.setFreeSpace(0);
@@ -499,7 +499,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
   },
 };
 
-/** Enqueues more than the log keeps. */
+/** Enqueues enough data to trigger log compaction. */
 async function overflowLog(cluster: MetricsWatchingCluster): Promise<void> {
   const client = await cluster.result(cluster.client('a'));
   const body = 'x'.repeat(8000);

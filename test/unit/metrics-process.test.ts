@@ -1,4 +1,4 @@
-/** What a process tells of itself, from the process that runs these tests. */
+/** Tests the process metrics against the process that runs these tests. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { MetricsRegistry } from '../../node/observe/metrics.js';
@@ -9,7 +9,7 @@ import type { PROCESS_METRICS } from './process-metrics.js';
 
 type ProcessMetric = (typeof PROCESS_METRICS)[number];
 
-/** Attempts to use more of something: the collector may take away what was made for it. */
+/** Maximum attempts to make a metric grow. An attempt can fail because garbage collection frees memory concurrently. */
 const ATTEMPTS_MAX = 100;
 
 describe('process metrics', () => {
@@ -22,7 +22,7 @@ describe('process metrics', () => {
     retained = [];
   });
 
-  /** The value of the row that has this name and label value. */
+  /** Returns the value of the series with this name, label value and suffix, or 0 if there is none. */
   function value(name: ProcessMetric, label = '', suffix = ''): number {
     const row = metrics
       .rows()
@@ -32,7 +32,10 @@ describe('process metrics', () => {
     return row?.[2] ?? 0;
   }
 
-  /** Makes things until the metric has grown. What the collector takes away meanwhile may be of earlier tests, and more. */
+  /**
+   * Calls `make` until the metric increases. Garbage from earlier tests may be collected concurrently and outweigh one
+   * call.
+   */
   function expectIncrease(name: ProcessMetric, make: () => unknown, label = ''): void {
     let previous = value(name, label);
     for (let i = 0; i < ATTEMPTS_MAX; i++) {
@@ -73,7 +76,7 @@ describe('process metrics', () => {
     const sampleCount = () => value('event_loop_delay_seconds', '', '_count');
     while (sampleCount() < 2) await sleep(5);
     const before = value('event_loop_delay_seconds', '', '_sum');
-    // Longer than the interval: some look has to wait.
+    // Block for longer than the sampling interval, so that a sample is delayed.
     for (const until = performance.now() + 500; performance.now() < until; );
     const seen = sampleCount();
     while (sampleCount() < seen + 2) await sleep(5);

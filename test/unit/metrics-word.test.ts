@@ -1,4 +1,4 @@
-/** The word `metrics`: whom it asks, its rows for programs, and the table for people. */
+/** Tests the `metrics` command: which nodes it queries, its JSON rows and its human-readable table. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { METRIC_PREFIX, type MetricRow } from '../../protocol/metrics.js';
@@ -18,7 +18,7 @@ const row = (name: string, labels: Record<string, string>, value: number): Metri
   value,
 ];
 
-/** What n1, who leads, and its followers tell. */
+/** The metrics of the leader, n1. */
 const LEADER_ROWS = [
   row('commands_total', { operation: 'queue.enqueue', outcome: 'done' }, 1_234_567),
   row('commands_parked', {}, 3),
@@ -35,7 +35,7 @@ const FOLLOWER_ROWS = [
   row('disk_sync_seconds', { quantile: '0.99' }, 0.000_42),
 ];
 
-/** A cluster in which `down` nodes do not answer. */
+/** Creates a fake cluster in which the `down` nodes are unreachable. */
 function clusterWithout(...down: string[]): FakeCluster {
   return new FakeCluster({
     metrics: ({ options }: RecordedRequest) => {

@@ -1,4 +1,4 @@
-/** The registry of metrics: what it tells of what is measured, which names a pattern means, and where an answer ends. */
+/** Tests the metrics registry: the series that it reports, name patterns, paging, and leadership counters. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ElectionCounts } from '../../node/counts/leadership.js';
@@ -33,7 +33,7 @@ describe('metrics registry', () => {
     metrics = new MetricsRegistry();
   });
 
-  /** Rows as text: `name{label=value} value`, without the prefix. */
+  /** Returns the matching rows as `name{label=value} value`, without the name prefix. */
   const formattedRows = (pattern = '') => metrics.rows(pattern).map(formatRow);
   const formatRow = ([name, labels, value]: MetricRow) => {
     const pairs = Object.entries(labels).map(([label, labelValue]) => `${label}=${labelValue}`);

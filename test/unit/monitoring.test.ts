@@ -1,4 +1,4 @@
-/** What configs/ has for Prometheus and Grafana asks for metrics that there are, by labels that they have. */
+/** Tests that the Prometheus alerts and Grafana panels in configs/ use only existing metrics and labels. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -17,12 +17,12 @@ interface Panel {
   readonly targets?: readonly { readonly expr: string }[];
 }
 
-/** Labels that come from the one who scrapes. */
+/** Labels that Prometheus adds when it scrapes a target. */
 const TARGET_LABELS = ['job', 'cluster', 'node', 'instance'];
 
 const readConfig = (path: string) => readFileSync(join(projectRoot(), 'configs', path), 'utf8');
 
-/** What is wrong with the metrics of a query. */
+/** Returns an error for each unknown metric or label in a PromQL query. */
 function findQueryErrors(query: string): string[] {
   const errors: string[] = [];
   for (const [, name = '', braces = ''] of query.matchAll(/\bconcord_([a-z_]+)(?:\{([^}]*)\})?/g)) {
@@ -35,7 +35,7 @@ function findQueryErrors(query: string): string[] {
       if (![...TARGET_LABELS, ...(definition?.labels ?? [])].includes(label))
         errors.push(`concord_${name} has no ${label}`);
   }
-  // Those that a pattern leaves out.
+  // Also check the metric names that a regular expression excludes.
   for (const [, names = ''] of query.matchAll(/concord_\(([a-z_|]+)\)/g))
     for (const name of names.split('|')) if (!(name in METRICS)) errors.push(`no metric concord_${name} to exclude`);
   return errors;

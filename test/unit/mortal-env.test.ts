@@ -1,9 +1,9 @@
-/** A world that can be taken from a client: what it had is cut, and nothing comes up again. */
+/** Tests the environment that simulates a client crash: its connections close, and new connections fail. */
 import { expect } from 'chai';
 import type { SocketHandlers } from '../../protocol/env.js';
 import { createKillableEnv } from '../../tui/batch/mortal-env.js';
 
-/** An environment whose sockets are noted; destroying one closes it a moment later. */
+/** Creates an environment that tracks its open sockets. A destroyed socket closes asynchronously. */
 function createTrackingEnv() {
   const open = new Set<string>();
   const env = {

@@ -1,4 +1,4 @@
-/** Leaders of shards bring them to where the map of the cluster wants them: the map of today, however old the one is that they have. */
+/** Tests that a shard's leader moves the replicas to match the current cluster map, even if its own copy is stale. */
 import { expect } from 'chai';
 import { ShardMover } from '../../node/placement/group-mover.js';
 import { toProposal } from '../../node/replicas/replica.js';
@@ -12,7 +12,7 @@ describe('moving the replicas of a shard', () => {
   let fixture: GroupsFixture;
 
   const leaderOf = (group: string) => IDS.find((id) => fixture.replica(id, group).raft.isEstablishedLeader) ?? '';
-  /** The leader of `c` puts something on the map. */
+  /** Proposes a cluster map entry on the leader of the coordination group. */
   const proposeMapEntry = (entry: Buffer) => fixture.replica(leaderOf('c'), 'c').propose(toProposal(entry), null);
   const voters = () => fixture.replica(leaderOf('s0'), 's0').raft.view().configuration.voters;
 
@@ -48,7 +48,7 @@ describe('moving the replicas of a shard', () => {
     fixture.runUntil(() => IDS.every((id) => fixture.node(id).clusterMap.info !== undefined));
   });
 
-  /** It is wanted on these nodes, and gets there. */
+  /** Assigns shard s0 to `replicas` in the cluster map, and waits until the move is complete. */
   function moveTo(...replicas: string[]): void {
     const placement = () => fixture.node(leaderOf('c')).clusterMap.placement('s0');
     const { epoch = 0 } = placement() ?? {};
@@ -83,7 +83,7 @@ describe('moving the replicas of a shard', () => {
   it("does not undo a move when a node with a stale cluster map becomes the shard's leader", () => {
     fixture.makeLeader('n1', 'c');
     fixture.makeLeader('n1', 's0');
-    // It cannot get there before n2 hears no more.
+    // Blocks the move until n2 has stopped receiving cluster map updates.
     fixture.unreachable.add('n1/s0');
     proposeMapEntry(encodePlaceEntry([['s0', 1, ['n1', 'n2', 'n3'], '']]));
     fixture.runUntil(() => fixture.node('n2').clusterMap.placement('s0')?.epoch === 2);

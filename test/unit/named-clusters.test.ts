@@ -1,4 +1,4 @@
-/** Clusters by their names, and the one that is used when none is said. */
+/** Tests named clusters in clusters.yaml, and the default cluster in CONCORD_CONNECT. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -81,7 +81,7 @@ describe('named clusters', () => {
       .to.be.an('error')
       .with.property('message')
       .that.matches(/^CONCORD_CONNECT: Expected host:port, got "b"/);
-    // Whoever typed `concord size` has typed no name.
+    // The error names the variable, because a user who ran `concord size` did not type the cluster name.
     process.env['CONCORD_CONNECT'] = 'gone';
     const unknown = await connect({}).catch((caught: Error) => caught.message);
     expect(unknown).to.match(/^CONCORD_CONNECT: "gone" is neither a host:port address nor a cluster name/);

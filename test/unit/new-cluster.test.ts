@@ -1,4 +1,4 @@
-/** What becomes of the rows of a backup when a new cluster begins with them. */
+/** Tests how the rows of a backup are transformed when a new cluster is restored from it. */
 import { expect } from 'chai';
 import { KeyStore, ValueStore } from '../../node/services/cache/entries.js';
 import { FencingTokens } from '../../node/services/fences.js';
@@ -24,9 +24,9 @@ const CLUSTER: NewCluster = {
   lowestToken: INDEX,
 };
 
-/** Rows as a new cluster has them, from the rows of `from`. */
+/** Copies the rows of `from` to `into`, transformed as a restore to a new cluster would transform them. */
 function restoreRows(group: string, from: Tables, into: Tables): void {
-  // The tables of the first rows must be open.
+  // The tables that receive the initial rows must be open.
   new FencingTokens(into);
   new MessageIds(into);
   const change = createRowTransform(CLUSTER, INDEX);

@@ -1,4 +1,4 @@
-/** What a node is told: flags over a file over defaults, and every mistake named before anything is touched. */
+/** Tests node settings: flags override the file, the file overrides defaults, and all errors are reported up front. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -18,7 +18,7 @@ peers: { n1: 127.0.0.1:7101, n2: 127.0.0.1:7102 }
 election_ms: 3000
 `;
 
-/** A certificate takes three files, which are not read here. */
+/** The three TLS file settings. These tests do not read the files. */
 const TLS_FLAGS = { cert: 'node.crt', key: 'node.key', ca: 'ca.crt' };
 
 describe('node configuration', () => {
@@ -31,7 +31,7 @@ describe('node configuration', () => {
   });
   after(() => rmSync(directory, { recursive: true }));
 
-  /** From flags by name; undefined leaves one out. */
+  /** Reads the configuration from `flags` and optional file contents. A flag whose value is undefined is omitted. */
   function readFromFlags(flags: Record<string, string | undefined>, file?: string | Buffer) {
     if (file !== undefined) writeFileSync(path, file);
     const argv = Object.entries(flags).flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, value]));

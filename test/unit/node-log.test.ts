@@ -1,4 +1,4 @@
-/** A node's log: levels, destinations, rotation, and a standard output that accepts nothing. */
+/** Tests a node's log output: levels, destinations, rotation, and a blocked or closed standard output. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import fs from 'node:fs';
@@ -77,7 +77,7 @@ describe('node log output', () => {
   });
 
   describe('in a child process @long', () => {
-    /** `then` runs with the open log. */
+    /** Spawns a process that runs the code `before`, opens the log, and then runs the code `body`. */
     function spawnWithLog(body: string, before = '', settings = {}) {
       const program = `
         const { openNodeLog } = await import(${JSON.stringify(import.meta.resolve('../../node/observe/log.js'))});

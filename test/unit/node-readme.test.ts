@@ -1,4 +1,4 @@
-/** node/docs/metrics.md lists the metrics as the catalogue has them. UPDATE=1 writes the list. */
+/** Checks that node/docs/metrics.md matches the metric registry. UPDATE=1 regenerates the table. */
 import { expect } from 'chai';
 import { METRIC_PREFIX, METRICS } from '../../protocol/metrics.js';
 import { readGeneratedPage, replaceSection } from './page.js';

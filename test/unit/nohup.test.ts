@@ -1,4 +1,4 @@
-/** By what `nohup` is known, which Node would undo. */
+/** Tests the detection of `nohup`, which is needed because Node resets the ignored SIGHUP. */
 import { expect } from 'chai';
 import { isUnderNohup } from '../../tui/terminal/nohup.js';
 

@@ -1,4 +1,7 @@
-/** A state store that kills the process at every start is noticed, and one that does not is left in peace. */
+/**
+ * Tests the detection of a state store that crashes the process at every start, and that a healthy store is not
+ * flagged.
+ */
 import { expect } from 'chai';
 import { makeDurableDirectory } from '../../node/storage/folder.js';
 import { beginOpenAttempt, OPEN_ATTEMPTS_MAX, type StoreOpenAttempt } from '../../node/storage/opening-guard.js';
@@ -19,13 +22,13 @@ describe('crash-loop guard for opening the state store', () => {
     if (outcome.error !== null) throw outcome.error ?? new Error('the callback was not called');
     return outcome.value as T;
   }
-  /** A process starts and is about to open the state store. */
+  /** Simulates a process start, up to the point where it would open the state store. */
   function start(): StoreOpenAttempt {
     const opening = runSync<StoreOpenAttempt | null>((done) => beginOpenAttempt(disk.mount(), '/data/base', done));
     if (opening === null) throw new Error('no opening');
     return opening;
   }
-  /** As many attempts as there may be, each ended by `end`. */
+  /** Makes the maximum number of attempts to open the state store, and ends each with `end`. */
   function exhaustAttempts(end: () => void): void {
     for (let i = 0; i < OPEN_ATTEMPTS_MAX; i++) {
       expect(start().needsInspection, `attempt ${i + 1}`).to.equal(false);
@@ -34,7 +37,7 @@ describe('crash-loop guard for opening the state store', () => {
   }
   const end = (opening: StoreOpenAttempt) => runSync<void>((done) => opening.finish(done));
 
-  /** A disk that has a state store. */
+  /** Replaces the disk with a new one that contains a state store. */
   function makeStore(): void {
     disk = new SimulatedDisk(time);
     const files = disk.mount();

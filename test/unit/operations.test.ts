@@ -1,4 +1,4 @@
-/** What comes for an operation reaches its service only if it is what the declaration says. */
+/** Tests that a request reaches its service only if it matches the declaration of its operation. */
 import { expect } from 'chai';
 import type { Outcome } from '../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
@@ -9,7 +9,7 @@ import { TestReplica } from './replica.js';
 const SESSION = 11;
 
 describe('operation validation', () => {
-  /** The first command of a session, with a body that may be anything. */
+  /** Sends the first command of a session to a new shard. The argument can be any value. */
   const send = (operation: OperationName, argument: unknown, name = ''): Outcome | undefined =>
     new TestReplica(createShardMachine('s0')).run(SESSION, 1, operation, argument as never, { name }).outcome;
   const formatOutcome = (outcome: Outcome | undefined): string =>

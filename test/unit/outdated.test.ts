@@ -1,4 +1,4 @@
-/** Which members hold up what the first release does not know. */
+/** Tests which members block new features because they may run an older release. */
 import { expect } from 'chai';
 import { findOutdatedMember } from '../../node/network/outdated.js';
 

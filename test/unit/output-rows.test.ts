@@ -1,4 +1,4 @@
-/** What commands come to on the screen, row by row. */
+/** Tests how the TUI renders commands and their replies as rows. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { formatValue } from '../../tui/grammar/index.js';

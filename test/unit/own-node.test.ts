@@ -1,4 +1,4 @@
-/** How the CLI on a node's machine finds the cluster. */
+/** Tests how the CLI finds the cluster when it runs on a node's machine. */
 import { X509Certificate } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

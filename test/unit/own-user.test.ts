@@ -1,4 +1,4 @@
-/** Whose process this is, also in a container: its user may be a number without a name. */
+/** Tests the lookup of the process's user, which in a container can be a UID without a name. */
 import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -23,7 +23,7 @@ describe('user of the current process', () => {
     const { HOME: _, ...env } = process.env;
     const options = { uid, gid: uid, env: { ...env, TMPDIR: tmpdir() }, cwd: '/', encoding: 'utf8' } as const;
     const { stdout, stderr, error } = spawnSync(process.execPath, ['--input-type=module', '-e', program], options);
-    // Only root can be somebody else.
+    // Only root can spawn a process as another user.
     if (error !== undefined) this.skip();
     const directory = join(tmpdir(), `concord-${uid}`);
     rmSync(directory, { recursive: true, force: true });

@@ -1,4 +1,4 @@
-/** Packed rows: what goes in comes out, and nothing else is taken for rows. */
+/** Tests that packed rows round-trip, and that truncated input is rejected. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { forEachPackedRow, ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';

@@ -1,9 +1,9 @@
-/** Pages of the project with parts that the code writes, between `<!-- generated: name -->` and `<!-- end -->`. */
+/** Helpers for documentation pages with generated sections, between `<!-- generated: name -->` and `<!-- end -->`. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { projectRoot } from '../mutations/source.js';
 
-/** A page as it stands. With UPDATE=1 its part `name` is written anew first. */
+/** Reads a documentation page. With UPDATE=1, first replaces its generated section `name` with `text`. */
 export function readGeneratedPage(path: string, name: string, text: string): string {
   const file = join(projectRoot(), path);
   const page = readFileSync(file, 'utf8');
@@ -11,7 +11,7 @@ export function readGeneratedPage(path: string, name: string, text: string): str
   return readFileSync(file, 'utf8');
 }
 
-/** The page with `text` as its part `name`. @throws Error when it has none */
+/** Returns `page` with `text` as its generated section `name`. @throws Error if the page has no such section */
 export function replaceSection(page: string, name: string, text: string): string {
   const begin = `<!-- generated: ${name} -->`;
   const start = page.indexOf(begin) + begin.length;
@@ -20,7 +20,7 @@ export function replaceSection(page: string, name: string, text: string): string
   return `${page.slice(0, start)}\n${text}\n${page.slice(end)}`;
 }
 
-/** The code in the two columns of the table on a page, step by step. */
+/** Returns the [left, right] code samples in each row of the two-column table on a documentation page. */
 export function readCodeColumns(path: string): (readonly [string, string])[] {
   const page = readFileSync(join(projectRoot(), path), 'utf8');
   const table = page.slice(page.indexOf('<table>'), page.indexOf('</table>'));

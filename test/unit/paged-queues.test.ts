@@ -1,4 +1,4 @@
-/** Job events, message groups, schedules and dead-letter texts stay in the state store instead of in memory. */
+/** Tests that job events, message groups, schedules and dead-letter texts stay in the state store, not in memory. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { GroupRows } from '../../node/groups/group-rows.js';
@@ -20,7 +20,7 @@ const HOUR = 3_600_000;
 const RULES_SWITCH = { index: 0, term: 1, time: 0, version: RULES_V4 };
 const NO_KEY = Buffer.alloc(0);
 
-/** A state store that counts what its tables read, and is written and loaded as by a node. */
+/** A state store that counts reads, and writes and loads checkpoints as a node does. */
 class CountingStore extends RowStore {
   reads = 0;
   bytesRead = 0;
@@ -44,7 +44,7 @@ class CountingStore extends RowStore {
     return new Tables(undefined, (name) => new GroupRows(this, 's0', keyPrefixOf(name)));
   }
 
-  /** `meanwhile` runs while the checkpoint is being written. */
+  /** Writes a checkpoint of `tables`. `duringWrite` runs while the checkpoint is in progress. */
   checkpoint(tables: Tables, duringWrite = () => {}): void {
     tables.enableRowCounts();
     const cut = tables.beginCheckpoint();
@@ -89,7 +89,7 @@ class TestShard {
     return this;
   }
 
-  /** Returns the id of a new message that is in flight. */
+  /** Enqueues and consumes a message, and returns its ID. */
   enqueueAndConsume(name = 'jobs'): number {
     const id = this.run('queue.enqueue', [encode(0)], name) as number;
     this.run('queue.consume', [1, 0, 0, false], name);
@@ -105,7 +105,7 @@ class TestShard {
     this.run('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
   }
 
-  /** Uses every paged table. */
+  /** Writes rows to every paged table. */
   fill(): void {
     this.finish(10_000, 20);
     this.run('queue.progress', [this.enqueueAndConsume(), 1, encode(40)]);
@@ -116,7 +116,7 @@ class TestShard {
     this.run('queue.line', ['g'.repeat(250), new Array(200).fill([encode(0), 0, 4, '', 0])], 'lines');
   }
 
-  /** What reads return about the data of `fill`. */
+  /** Returns the results of reads that cover the data written by `fill`. */
   readAll(): unknown {
     const { replica } = this;
     return [
@@ -133,7 +133,7 @@ class TestShard {
     ];
   }
 
-  /** Returns the bytes that the start has read. */
+  /** Writes a checkpoint and reloads the shard from it. Returns the number of bytes that loading read. */
   restart(): number {
     const { disk, replica } = this;
     disk.checkpoint(this.tables);
@@ -146,7 +146,7 @@ class TestShard {
     return disk.bytesRead;
   }
 
-  /** [events missed, events returned] for a listener that starts at the beginning. */
+  /** Returns [events missed, events returned] for a listener that starts at the first job event. */
   events(name = 'jobs'): number[] {
     const [, missed, events] = this.run('queue.listen', [0, 1000, 0], name) as [number, number, unknown[]];
     return [missed, events.length];

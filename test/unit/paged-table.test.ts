@@ -1,4 +1,4 @@
-/** A table whose rows stay in the state store: whatever is done to it, and however it is cut and started again, it is a sorted map. */
+/** Tests that a table whose rows stay in the state store behaves as a sorted map across checkpoints and restarts. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { compareStrings, stringKey } from '../../node/services/keys.js';
@@ -11,11 +11,11 @@ import { forEachPackedRow } from '../../node/world/packed-rows.js';
 
 const TABLE_NAME = 'many';
 
-/** A state store that counts how often it is read. */
+/** A state store that counts its reads. */
 class CountingStore {
   readonly rows = new InMemoryRows();
   reads = 0;
-  /** Rows that scans have read. */
+  /** Number of rows that scans have read. */
   scanned = 0;
   readonly #budget: ReadBudget;
 
@@ -23,7 +23,7 @@ class CountingStore {
     this.#budget = budget;
   }
 
-  /** What a table sees of it, which writes nothing itself. */
+  /** The read-only interface through which a table accesses this store. */
   get view() {
     return {
       budget: this.#budget,
@@ -43,13 +43,16 @@ class CountingStore {
   }
 }
 
-/** A table over a state store, and how it is written down. */
+/** A paged table with its state store, and methods to checkpoint and reload it. */
 class TableFixture {
   store = new CountingStore();
   tables = new Tables(undefined, () => this.store.view);
   table: SortedIndex<string, number> = this.tables.openPaged(TABLE_NAME, stringKey, numberRow);
 
-  /** Tells all that has changed; `meanwhile` happens before it stands in the state store. Returns what was told: '+key' or '-key', '#' for the number of rows. */
+  /**
+   * Writes a checkpoint. `duringWrite` runs before the rows reach the state store. Returns the written rows: '+key' for
+   * a put, '-key' for a delete and '#' for the row count.
+   */
   checkpoint(duringWrite = () => {}): string[] {
     const written: string[] = [];
     const cut = this.tables.beginCheckpoint();
@@ -66,12 +69,12 @@ class TableFixture {
     return written;
   }
 
-  /** As if there were many. */
+  /** Makes the table store its row count, as a large table does. */
   countRows(): void {
     (this.table as unknown as { countRows(): void }).countRows();
   }
 
-  /** A new process: rows are fed until it says that it needs no more. Returns how many were. */
+  /** Simulates a restart: feeds stored rows to a new table until it needs no more. Returns the number of rows fed. */
   restart(): number {
     this.tables = new Tables(undefined, () => this.store.view);
     this.table = this.tables.openPaged(TABLE_NAME, stringKey, numberRow);

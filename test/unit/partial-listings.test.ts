@@ -1,4 +1,4 @@
-/** Listings that span shards or nodes name the part that is unavailable. */
+/** Tests that listings across shards or nodes report which shards or nodes are unavailable. */
 import { expect } from 'chai';
 import { listKeys } from '../../protocol/client/cache/keys.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
@@ -8,7 +8,10 @@ import { renderJson } from '../../tui/plain/render.js';
 import { createContext, FakeCluster, type RecordedRequest, runForErrorCode, runLine } from './terminal-fakes.js';
 
 describe('cache.keys', () => {
-  /** s0 has the key a, and s1 fails with `failure`. s2 has c, and d, whose owner does not answer. */
+  /**
+   * Lists the keys of three shards: s0 has key a, s1 fails with `failure`, and s2 has c and d. The owner of d times
+   * out.
+   */
   async function list(failure: ErrorCode, options?: KeysOptions): Promise<string[]> {
     const pages: Record<string, unknown> = {
       s0: [['a', true]],

@@ -1,4 +1,4 @@
-/** Words for tests of the planner: states that shards can be in, what is carried out between them, and what they have in common. */
+/** Helpers for tests of the placement planner: shard layouts, membership changes and measurements. */
 import fc from 'fast-check';
 import { planPlacements, type ShardPlacement } from '../../node/shards/plan.js';
 
@@ -7,29 +7,29 @@ export type ShardLayout = readonly ShardPlacement[];
 export const REPLICA_COUNT = 3;
 export const NINE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8', 'n9'];
 
-/** The plan for the usual number of copies. */
+/** Plans placements with the default replica count. */
 export function plan(state: ShardLayout, nodes: readonly string[]): ShardPlacement[] {
   return planPlacements(state, nodes, REPLICA_COUNT);
 }
 
-/** A first start: every node holds every shard, and nobody was named to lead. */
+/** Returns the layout after bootstrap: every node hosts every shard, and no shard has a preferred leader. */
 export function bootstrapLayout(shards: number, nodes: readonly string[]): ShardLayout {
   return Array.from({ length: shards }, () => ({ replicas: nodes, leader: null }));
 }
 
-/** Replicas of `to` that `from` does not have. */
+/** Returns the replicas that are in `to` but not in `from`. */
 export function replicaMoves(from: ShardLayout, to: ShardLayout): { shard: number; node: string }[] {
   return to.flatMap(({ replicas }, shard) =>
     replicas.filter((node) => !from[shard]?.replicas.includes(node)).map((node) => ({ shard, node })),
   );
 }
 
-/** Shards that another node should lead than before. */
+/** Counts the shards whose preferred leader differs between `from` and `to`. */
 export function countLeaderChanges(from: ShardLayout, to: ShardLayout): number {
   return to.filter(({ leader }, shard) => leader !== from[shard]?.leader).length;
 }
 
-/** How many replicas each node holds, and how many shards it should lead. */
+/** Returns, for each node, how many replicas it hosts (`held`) and how many shards it should lead (`led`). */
 export function nodeLoads(state: ShardLayout, nodes: readonly string[]): { held: number[]; led: number[] } {
   const count = (has: (placement: ShardPlacement, node: string) => boolean) =>
     nodes.map((node) => state.filter((placement) => has(placement, node)).length);
@@ -39,17 +39,19 @@ export function nodeLoads(state: ShardLayout, nodes: readonly string[]): { held:
   };
 }
 
-/** Any nodes, in any order. */
+/** Generates a non-empty subset of the node IDs, in random order. */
 export const anyNodes = fc.shuffledSubarray(NINE_NODES, { minLength: 1 });
 
-/** Shards anywhere, on nodes that are gone too, or nowhere. */
+/** Generates shard layouts, including shards with no replicas or with replicas on removed nodes. */
 export function anyLayout(shards: number): fc.Arbitrary<ShardLayout> {
   const ids = [...NINE_NODES, 'gone'];
   const placement = fc.record({ replicas: fc.subarray(ids), leader: fc.constantFrom(null, ...ids) });
   return fc.array(placement, { minLength: shards, maxLength: shards });
 }
 
-/** A cluster as it was, as it is after one node joined or was lost, and that node. All before it was planned and carried out. */
+/**
+ * One node joining or leaving: the fully applied layout and `nodes` before the change, and the `next` nodes after it.
+ */
 export interface MembershipChange {
   readonly state: ShardLayout;
   readonly nodes: readonly string[];
@@ -57,7 +59,10 @@ export interface MembershipChange {
   readonly node: string;
 }
 
-/** What befalls a cluster that begins with `firstMembers`: each of `nodes` joins when it is not there, else it is lost, but for the last one. */
+/**
+ * Returns the membership changes of a cluster that starts with `initialMembers`. Each of `toggledNodes` joins if it is
+ * absent and leaves if it is present, unless it is the last node.
+ */
 export function membershipChanges(
   shards: number,
   initialMembers: readonly string[],

@@ -1,4 +1,4 @@
-/** Where shards should live: copies enough, spread evenly, and moved no more than that takes. */
+/** Tests the shard placement planner: enough replicas, an even distribution, and no unnecessary moves. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { planPlacements } from '../../node/shards/plan.js';
@@ -20,7 +20,7 @@ import {
 const anyToggledNodes = fc.array(fc.constantFrom(...NINE_NODES), { maxLength: 12 });
 const runOptions = { numRuns: 30 };
 
-/** What no node may have more of than 1.25 times the mean, rounded up. */
+/** Returns the maximum share of `total` for one node: 1.25 times the mean, rounded up. */
 function maxPerNode(total: number, nodes: readonly string[]): number {
   return Math.ceil((1.25 * total) / nodes.length);
 }
@@ -107,7 +107,7 @@ for (const shards of [1, 32, 64])
     });
 
     it('returns the same plan from any partially applied state of that plan', () => {
-      // Of each shard nothing was done yet, or its new replicas were added, or the old ones are gone too.
+      // Each shard is unchanged, has its new replicas added, or also has its old replicas removed.
       const progress = fc.array(fc.constantFrom('before', 'added', 'done'), { minLength: shards, maxLength: shards });
       fc.assert(
         fc.property(anyLayout(shards), anyNodes, progress, (state, nodes, steps) => {
@@ -136,7 +136,7 @@ for (const shards of [1, 32, 64])
             for (const [phase, nodes] of memberships.entries()) {
               const directMoves = replicaMoves(state, plan(state, nodes)).length;
               let moved = 0;
-              // The last era comes to its end, the others are cut short.
+              // Only the plan for the last membership is applied completely. Earlier plans stop after five shards.
               for (let left = phase === memberships.length - 1 ? shards + 1 : 5; left > 0; left--) {
                 const planned = plan(state, nodes);
                 const todo = planned.flatMap((placement, shard) =>
@@ -170,7 +170,7 @@ for (const shards of [1, 32, 64])
             const waiting = replicas.filter((node) => !otherNodes.includes(node));
             expect(waiting).to.have.length(Math.max(0, Math.min(REPLICA_COUNT, nodes.length) - otherNodes.length));
           });
-          // Nor does anything change when nodes go down, or come back, once all is where it should be.
+          // A fully applied plan does not change when nodes go down or recover.
           const settled = plan(state, nodes);
           expect(planPlacements(settled, nodes, REPLICA_COUNT, down)).to.deep.equal(settled);
         }),
@@ -197,7 +197,8 @@ describe('placement plan for 4 shards', () => {
   });
 
   it('makes an otherwise unnecessary move if a node has more than 1.25 times the mean of replicas', () => {
-    // 4, 2, 2, 2 and 2 replicas: two more than another are left where they are, but the most is 1.25 x 12 / 5, rounded up: 3.
+    // With 4, 2, 2, 2 and 2 replicas, a difference of two alone causes no move, but the maximum per node is ceil(1.25 *
+    // 12 / 5) = 3.
     const state = ['abc', 'abd', 'ace', 'ade'].map((ids) => ({ replicas: [...ids], leader: null }));
     const nodes = ['a', 'b', 'c', 'd', 'e'];
     expect(nodeLoads(state, nodes).held).to.deep.equal([4, 2, 2, 2, 2]);

@@ -1,4 +1,4 @@
-/** Line mode: lines in, one reply each out, and an exit code that hides nothing. */
+/** Tests line mode: each input line produces one reply, and the exit code reports the worst failure. */
 import { PassThrough, Readable, Writable } from 'node:stream';
 import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
@@ -20,7 +20,7 @@ import {
   untilCancelled,
 } from './terminal-fakes.js';
 
-/** A stream that keeps what is written to it. */
+/** A writable stream that collects its output as a string. */
 class StringSink extends Writable {
   text = '';
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {
@@ -35,7 +35,7 @@ interface LineModeResult {
   readonly notes: string;
 }
 
-/** Runs lines on a cluster; `interrupts` gets the way to press Ctrl-C. */
+/** Runs `lines` in line mode. A test can simulate Ctrl-C by passing `onInterrupt` in `overrides`. */
 async function run(
   cluster: FakeCluster | ConcordError,
   lines: LineModeOptions['lines'],
@@ -60,7 +60,7 @@ async function run(
   return { code, out: out.text, notes: notes.text };
 }
 
-/** A cluster whose queue is a list, for real. */
+/** Creates a fake cluster with a working FIFO queue. */
 function createQueueCluster(): FakeCluster {
   const bodies: unknown[] = [];
   return new FakeCluster({
@@ -409,7 +409,7 @@ describe('line mode', () => {
     expect(cluster.requests).to.have.length(1);
   });
 
-  /** Runs three commands whose replies end in an error of that code. */
+  /** Runs three commands with an output stream whose writes fail with the error `code`. */
   async function runWithFailingOutput(code: string): Promise<{ out: OutputWriter; cluster: FakeCluster }> {
     const failing = new Writable({
       write: (_chunk, _encoding, done) => done(Object.assign(new Error(code), { code })),

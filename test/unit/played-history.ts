@@ -1,34 +1,40 @@
-/** Histories that certainly are linearizable: clients call, an atomic object acts in between, clients return. */
+/**
+ * Generates histories that are linearizable by construction: an atomic object runs each call between its invocation and
+ * its return.
+ */
 import fc from 'fast-check';
 import { type HistoryOperation, HistoryRecorder, type OperationHandle } from '../simulation/history/history.js';
 import type { SequentialSpec } from './atomic-objects.js';
 
-/** What becomes of a call: it acts once; and its answer comes, is lost before or after that; or it never acts. */
+/**
+ * The outcome of a call. `answered`: it takes effect and returns. `lost`: it takes effect, but the response is lost.
+ * `late`: it can take effect after the client stops waiting. `never`: it has no effect and no response. `refused`: it
+ * is rejected.
+ */
 type CallOutcome = 'answered' | 'lost' | 'late' | 'never' | 'refused';
 
-/** One thing that happens in a play: a client goes one step further, or a command given up long ago acts after all. */
+/** One step of a generated history: a client advances its call, or an abandoned call takes effect late. */
 export interface HistoryStep<I> {
-  /** Of the client, or past the last for a command that was given up. */
+  /** Index of the client. An index beyond the last client selects an abandoned call. */
   readonly who: number;
-  /** What it asks for if it has nothing under way. */
+  /** Input of the client's next call. Used only if the client has no call in flight. */
   readonly input: I;
   readonly fate: CallOutcome;
-  /** Milliseconds that pass before. */
+  /** Time that passes before this step, in ms. */
   readonly ms: number;
-  /** Chooses among several outcomes. */
+  /** Selects one of several possible outcomes or abandoned calls. */
   readonly pick: number;
 }
 
-/** Who has how many chances of what. */
 export interface HistoryOptions {
   readonly clients: number;
   readonly moves_min: number;
   readonly moves_max: number;
-  /** Of 100 operations, how many are lost, late, never run or refused. */
+  /** Percentage of calls that are lost, late, never run or rejected. */
   readonly trouble: number;
 }
 
-/** Random moves with these inputs. */
+/** Generates random history steps whose call inputs come from `input`. */
 export function anyHistorySteps<I>(
   input: fc.Arbitrary<I>,
   options: HistoryOptions,
@@ -50,7 +56,10 @@ interface PendingCall<I, O> {
   hasTakenEffect: boolean;
 }
 
-/** Plays the moves. `inputOf` makes the input of the n-th call of what its client is to ask for, and knows the answers so far. */
+/**
+ * Runs `steps` against `object` and returns the history. `inputOf` derives the input of the n-th call from the step's
+ * input and the responses so far.
+ */
 export function generateHistory<S, I, J, O>(
   object: SequentialSpec<S, J, O>,
   steps: readonly HistoryStep<I>[],

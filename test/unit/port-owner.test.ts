@@ -1,4 +1,4 @@
-/** Who has a port that a node needs, and what a person is told to do about it. */
+/** Tests how the owner of a port that a node needs is identified and described to the user. */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
@@ -9,7 +9,9 @@ import { welcome } from './greetings.js';
 
 const MODULE_URL = new URL('../../tui/cluster/port-owner.js', import.meta.url).href;
 
-/** A program that listens, and says who has its port, as the system in its argument tells it. */
+/**
+ * A script that listens on a port and prints whether it is identified as the owner, on the platform in its argument.
+ */
 const LISTENER_SCRIPT = `
   Object.defineProperty(process, 'platform', { value: process.argv[1] });
   const { portOwner } = await import('${MODULE_URL}');
@@ -42,7 +44,7 @@ describe('identifying the owner of a port', () => {
     try {
       execFileSync('lsof', ['-v'], { stdio: 'ignore' });
     } catch {
-      // macOS always has it.
+      // Skips the test without `lsof`, which is always installed on macOS.
       this.skip();
     }
     for (const platform of ['linux', 'darwin'])

@@ -1,4 +1,4 @@
-/** The metrics that only a node in a process of its own has. */
+/** Metrics that only a node running as a real process reports. */
 import type { MetricName } from '../../protocol/metrics.js';
 
 export const PROCESS_METRICS = [
@@ -13,7 +13,7 @@ export const PROCESS_METRICS = [
   'disk_size_bytes',
 ] as const satisfies readonly MetricName[];
 
-/** Those of nodes with certificates, to which users log in: test/integration/users.test.ts. */
+/** Metrics that only nodes with TLS and authentication report. The integration tests of users cover them. */
 export const LOGIN_METRICS = [
   'certificate_end_time_seconds',
   'user_connections',

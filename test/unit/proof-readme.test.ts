@@ -5,7 +5,7 @@ import { readRecordedTotals } from '../simulation/ledger.js';
 import { FAULT_LABELS } from './fault-labels.js';
 import { readGeneratedPage, replaceSection } from './page.js';
 
-/** Faults in a row of the table. */
+/** Number of faults per row of the generated table. */
 const FAULTS_PER_ROW = 2;
 
 const formatNumber = (value: number) => value.toLocaleString('en');

@@ -25,14 +25,14 @@ import {
 const GUIDE_SECTIONS = ['shards'] as const;
 const REFERENCE_SECTIONS = ['envelope', 'operations', 'messages', 'limits'] as const;
 
-/** Reads a page. With UPDATE=1, regenerates its parts first. */
+/** Reads a documentation page. With UPDATE=1, regenerates its sections first. */
 function readPage(path: string, sections: readonly WireSectionName[]): string {
   const file = join(projectRoot(), path);
   if (process.env['UPDATE'] === '1') writeFileSync(file, regenerateSections(readFileSync(file, 'utf8'), sections));
   return readFileSync(file, 'utf8');
 }
 
-/** The bodies of the frames in `bytes`. */
+/** Splits `bytes` into frames and returns their bodies. */
 function decodeFrameBodies(bytes: Buffer): Buffer[] {
   const bodies: Buffer[] = [];
   const fault = new FrameDecoder(LIMITS.frame_bytes_max).push(bytes, (body) => bodies.push(body));
@@ -102,7 +102,8 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     expect(lines.length).to.be.above(10);
     for (const line of lines) {
       let text = line;
-      // Values inside of others are told in words: here only that they are bytes matters.
+      // The guide describes nested values as text. They are replaced by empty bytes, because only their type matters
+      // here.
       for (let before = ''; before !== text; ) {
         before = text;
         text = text.replace(/(?:bin|envelope) of (?:"[^"]*"|\d+|nil|\[(?:[^[\]]|\[\d*\])*\])/, "h''");

@@ -1,4 +1,4 @@
-/** `queue.batch`: several enqueues in one command, each with its own outcome. */
+/** Tests `queue.batch`, which enqueues several messages in one command, each with its own outcome. */
 import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
 import { createQueueShard, PRODUCER } from './work-shard.js';

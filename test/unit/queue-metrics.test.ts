@@ -1,4 +1,4 @@
-/** Metrics by queue name: which queues have them, which node reports them, and who can read the names. */
+/** Tests per-queue metrics: which queues have them, which node reports them, and when queue names are public. */
 import { expect } from 'chai';
 import { readConfig } from '../../node/config.js';
 import { formatPrometheus } from '../../node/observe/exposition.js';

@@ -1,4 +1,4 @@
-/** The queues of a shard against the plainest ones there can be, whatever is done to both. */
+/** Compares the queues of a shard with a minimal reference model under random operations. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { Command, Effects, Position } from '../../node/services/machine.js';
@@ -64,7 +64,7 @@ describe('queues of a shard under random operations', () => {
     readonly deadline: number;
   }
 
-  /** The plainest queue there can be: two lists. Its answers are those that the real one has to give. */
+  /** Reference model of one queue: a list of messages and a list of waiters. It defines the expected responses. */
   class QueueModel {
     next = 1;
     messages: { id: number; body: Buffer }[] = [];
@@ -120,7 +120,7 @@ describe('queues of a shard under random operations', () => {
     }
   }
 
-  /** One for each name. */
+  /** The reference models of all queues in the shard, by name. */
   class ShardModel {
     readonly byName = new Map(['default', 'a', 'b', 'c'].map((name) => [name, new QueueModel()]));
 
@@ -144,14 +144,14 @@ describe('queues of a shard under random operations', () => {
       return this.count >= limits.queues_max;
     }
 
-    /** The earliest deadline first, and of the same one who came first. */
+    /** Removes the matching waiters from all queues, and returns them sorted by deadline, then by arrival. */
     removeWaiters(shouldRemove: (waiter: Waiter) => boolean): Waiter[] {
       const removed = this.all.flatMap((model) => model.removeWaiters(shouldRemove));
       return removed.sort((a, b) => a.deadline - b.deadline || a.lane - b.lane);
     }
   }
 
-  /** The queues of a shard; the lane number of a command is the index of its entry. */
+  /** The real queue service of a shard. A command's sequence number is the index of its log entry. */
   class RealShard {
     readonly messages = new MessageStore();
     readonly #tables = new Tables();
@@ -176,7 +176,7 @@ describe('queues of a shard under random operations', () => {
       return responseOf(this.#operations.run('command', command, at, effects, at.hasTimestamp));
     }
 
-    /** One that was put together from its rows. */
+    /** Returns a new shard restored from the rows of this shard. */
     restart(): RealShard {
       const other = new RealShard();
       for (const [key, value] of this.#tables.rows()) other.#tables.loadRow(key, value);
@@ -203,7 +203,7 @@ describe('queues of a shard under random operations', () => {
         };
         const delivered: string[] = [];
         const accepted: string[] = [];
-        // Bodies say which queue they are of, and which message.
+        // Each body contains the queue name and the log index, and so identifies its message.
         const recordDelivery = (value: unknown): void => {
           if (Array.isArray(value)) delivered.push(String(value[1]));
         };

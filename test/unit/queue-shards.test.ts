@@ -1,11 +1,11 @@
-/** A shard serves its own queues: what it took for another's, nobody would find. */
+/** Tests that a shard serves only its own queues, because clients would never find messages in the wrong shard. */
 import { expect } from 'chai';
 import { checkShard } from '../../node/shards/queue-shards.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { encodeArgument } from './replica.js';
 
 describe('shard ownership check for a request', () => {
-  /** Where the queue is said to be, of 32 shards; undefined when the shard serves it. */
+  /** Returns the shard (of 32) to which the request is redirected, or undefined if `group` serves it. */
   function redirectTarget(group: string, operation: OperationName, name: string, held = 0): unknown {
     const request = { group, operation: OPERATIONS[operation].number, name };
     return checkShard(request, 32, () => held)?.details['group'];

@@ -1,4 +1,4 @@
-/** What a program does with a queue as the terminal does: look, redrive, purge, pause, set. Over the state machine of a shard. */
+/** Tests the client's queue administration (peek, redrive, purge, pause, settings) against a shard's state machine. */
 import { expect } from 'chai';
 import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
 import { ConcordError } from '../../protocol/errors.js';

@@ -1,4 +1,4 @@
-/** The queue: first in, first out; nothing lost, nothing doubled, with commands that wait, give up, run out of time or end. */
+/** Tests the FIFO queue: no message is lost or duplicated, even if a dequeue waits, is cancelled or times out. */
 import { expect } from 'chai';
 import { keyPrefixOf } from '../../node/services/cut.js';
 import { encodeFirstCommandEntry } from '../../node/services/entry.js';
@@ -15,7 +15,7 @@ import { loadRows, type StoreRows, StrictTables } from './strict-tables.js';
 const SESSION_A = 11;
 const SESSION_B = 12;
 
-/** A shard with two sessions that number their commands by themselves. */
+/** Creates a shard with helpers that assign each session's sequence numbers automatically. */
 function createShard(limits: Partial<QueueLimits> = {}) {
   const tables = new Tables();
   const messages = new MessageStore();
@@ -41,13 +41,13 @@ function createShard(limits: Partial<QueueLimits> = {}) {
   };
 }
 
-/** A dequeue's answer with its body decoded: [id, value], or null. */
+/** Returns the response of a dequeue with its body decoded: [id, value], or null. */
 function decodeDequeued(outcome: Outcome | undefined): unknown {
   const value = responseOf(outcome);
   return Array.isArray(value) ? [value[0], decode(value[1] as Buffer)] : value;
 }
 
-/** What was settled, readable: [session, lane, answer]. */
+/** Returns the waiting commands that an entry completed, as [session, sequence number, response]. */
 function settled(applied: { settled: readonly { session: number; lane: number; outcome: Outcome }[] }): unknown[] {
   return applied.settled.map(({ session, lane, outcome }) => [session, lane, decodeDequeued(outcome)]);
 }

@@ -1,4 +1,4 @@
-/** What queues read and write by hand is what the codec would read and write. */
+/** Tests that the hand-written encoders and decoders of queue operations match the generic codec. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {

@@ -1,4 +1,4 @@
-/** Logs that do not reach back to the beginning: entries given up below a checkpoint, and starts from one (thesis 5). */
+/** Tests log compaction up to a checkpoint, and starting from a checkpoint (Raft thesis, chapter 5). */
 import { expect } from 'chai';
 import type { ReplicaCounts } from '../../node/counts/replica-counts.js';
 import { InvariantError } from '../../node/raft/types.js';

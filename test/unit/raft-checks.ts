@@ -1,4 +1,4 @@
-/** The promises of Raft (paper, figure 3) and what they rest on, checked from outside: on every log, every disk and every message. */
+/** Checks Raft's safety properties (paper, figure 3) and durability rules against every log, disk and message. */
 
 import type { RaftGroup } from '../../node/raft/group.js';
 import type { MultiRaft } from '../../node/raft/multi.js';
@@ -6,19 +6,19 @@ import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.
 import type { GroupMessage, NodeId, PeerMessage } from '../../node/raft/types.js';
 import type { ReplicaDisk } from './raft-disk.js';
 
-/** A node as the checks see it. */
+/** The view of a node that the safety checker inspects. */
 export interface CheckedNode {
   readonly id: NodeId;
   readonly disk: ReadonlyMap<string, ReplicaDisk>;
   readonly multi: MultiRaft | null;
-  /** All that it has applied of a group. */
+  /** Returns all entries of `group` that the node has applied. */
   appliedEntries(group: string): readonly string[];
 }
 
 interface CommittedEntry {
-  /** Of the entry. */
+  /** Term in which the entry was created. */
   readonly term: number;
-  /** In which it was committed. */
+  /** Term in which the entry was committed. */
   readonly commitTerm: number;
 }
 
@@ -28,17 +28,17 @@ export class RaftViolation extends Error {
 
 export class RaftSafetyChecker {
   readonly #nodes: () => readonly CheckedNode[];
-  /** By group and term. */
+  /** The elected leader for each Raft group and term. */
   readonly #leaders = new Map<string, NodeId>();
   readonly #votes = new Map<string, NodeId>();
-  /** By group, index and term: what the entry holds and which term comes before it. */
+  /** Maps Raft group, index and term to the entry's contents and the term of the preceding entry. */
   readonly #entries = new Map<string, string>();
   readonly #checkedCounts = new WeakMap<EntryBatch, number>();
-  /** By group: every committed entry, from index 0 on. */
+  /** Every committed entry of each Raft group, from index 0. */
   readonly #committed = new Map<string, CommittedEntry[]>();
   readonly #commits = new WeakMap<RaftGroup, number>();
   readonly #terms = new WeakMap<RaftGroup, number>();
-  /** By group: what was applied by whoever applied it first. */
+  /** The applied entries of each Raft group, as first applied by any node. */
   readonly #applied = new Map<string, string[]>();
   readonly #checkedAppliedCounts = new WeakMap<RaftGroup, number>();
 
@@ -46,12 +46,12 @@ export class RaftSafetyChecker {
     this.#nodes = nodes;
   }
 
-  /** Index of the last entry of `group` known to be committed by anyone. */
+  /** Returns the highest index of `group` that any node has committed. */
   committed(group: string): number {
     return this.#committedEntries(group).length - 1;
   }
 
-  /** Looks at a node after something happened to it. @throws Broken, InvariantError */
+  /** Checks a node after it has handled an event. @throws RaftViolation, InvariantError */
   checkNode(node: CheckedNode): void {
     for (const raft of node.multi?.groups.values() ?? []) {
       raft.checkInvariants();
@@ -65,7 +65,7 @@ export class RaftSafetyChecker {
     }
   }
 
-  /** Looks at a message that leaves a node: what it promises must be on that node's disk. */
+  /** Checks that the term, vote or entries that an outgoing message relies on are on the sender's disk. */
   checkOutgoing(node: CheckedNode, to: NodeId, message: PeerMessage): void {
     if (message.kind === 'heartbeat' || message.kind === 'heartbeat_reply') return;
     const disk = node.disk.get(message.group);
@@ -86,7 +86,7 @@ export class RaftSafetyChecker {
     }
   }
 
-  /** A repair is over: nobody may count on it for what it does not hold. */
+  /** Checks after a repair that no leader's match index for `node` covers an entry that its disk lacks. */
   checkRepaired(node: CheckedNode, raft: RaftGroup): void {
     for (const other of this.#nodes()) {
       const leader = other.multi?.groups.get(raft.id);
@@ -131,7 +131,7 @@ export class RaftSafetyChecker {
       throw new RaftViolation(`${node.id}: commit index decreased to ${raft.commit} from ${before}`);
     for (let index = before + 1; index <= raft.commit; index++) {
       const known = committed[index];
-      // What a checkpoint stands for is compared as state.
+      // Compacted entries have no term to compare, so `#checkAppliedState` covers them.
       if (index < raft.log.start.index && known !== undefined) continue;
       const term = raft.log.termAt(index) ?? -1;
       if (known === undefined) {
@@ -145,7 +145,7 @@ export class RaftSafetyChecker {
     this.#commits.set(raft, raft.commit);
   }
 
-  // However it came by its state, by entries or by a snapshot, it is that of all others at the same index.
+  // Every replica must have the same state at the same index, whether it applied entries or installed a snapshot.
   #checkAppliedState(node: CheckedNode, raft: RaftGroup): void {
     const state = node.appliedEntries(raft.id);
     const known = this.#applied.get(raft.id) ?? [];
@@ -159,8 +159,8 @@ export class RaftSafetyChecker {
     this.#checkedAppliedCounts.set(raft, state.length);
   }
 
-  // Who counts is decided by the committer's configuration: a majority of it must have the entry on disk. With the same event another one may
-  // have come into force.
+  // A majority of the committing node's configuration must have the entry on disk. The same event can activate a new
+  // configuration, so a majority of either the current one or the one at `index` is accepted.
   #checkDurableOnQuorum(id: NodeId, raft: RaftGroup, index: number, term: number): void {
     const holders = new Set(
       this.#nodes()
@@ -181,7 +181,7 @@ export class RaftSafetyChecker {
     if (known !== undefined) throw new RaftViolation(`Election Safety: ${known} and ${id} both lead ${key}`);
     this.#leaders.set(key, id);
     this.#committedEntries(raft.id).forEach(({ term, commitTerm }, index) => {
-      // A leader may come to know late that it has won: what others committed in later terms it need not have.
+      // A leader can learn late that it has won, so it need not have entries that were committed in later terms.
       if (commitTerm < raft.term && index >= raft.log.start.index && raft.log.termAt(index) !== term)
         throw new RaftViolation(
           `Leader Completeness: ${id} leads ${key} without entry ${index}, committed in term ${commitTerm}`,

@@ -1,4 +1,4 @@
-/** Several cores with everything that can happen between them: what a test does to them, and what it sees. */
+/** A simulated Raft cluster for tests, with methods to inject faults, drive the nodes and inspect their state. */
 import { allMembers } from '../../node/raft/quorum.js';
 import type { Members, NodeId } from '../../node/raft/types.js';
 import { RaftViolation } from './raft-checks.js';
@@ -8,7 +8,7 @@ import { GROUP, textEntry } from './raft-harness.js';
 import type { PendingRead } from './raft-machine.js';
 
 export class RaftCluster extends RaftSimulation {
-  // --- what a test does ---
+  // --- actions ---
 
   start(...ids: NodeId[]): this {
     for (const id of ids.length > 0 ? ids : this.ids) {
@@ -22,7 +22,10 @@ export class RaftCluster extends RaftSimulation {
     return this;
   }
 
-  /** Writes down what a node has applied, then gives up all but `tail` entries of its log below that. It takes `ms` until that is durable. */
+  /**
+   * Checkpoints a node's applied state. After `ms`, when the checkpoint is durable, compacts the log but keeps `tail`
+   * entries before the checkpoint.
+   */
   checkpoint(id: NodeId, tail = 0, ms = 1, group = GROUP): void {
     const machine = this.machine(id);
     const raft = this.group(id, group);
@@ -34,7 +37,10 @@ export class RaftCluster extends RaftSimulation {
     });
   }
 
-  /** The disk of a node that is down loses something; when it is started it will know. False when so many others have that they may be needed. */
+  /**
+   * Destroys data on the disk of a stopped node, which then starts in repair mode. Returns false, and destroys nothing,
+   * if the node is up or too many other nodes are under repair.
+   */
   loseData(id: NodeId, kind: DataLossKind, from = 1, group = GROUP): boolean {
     const underRepair = this.ids.filter((other) => other !== id && this.machine(other).diskOf(group).repairing);
     if (this.isUp(id) || 2 * (underRepair.length + 1) >= this.voters_min) return false;
@@ -43,12 +49,12 @@ export class RaftCluster extends RaftSimulation {
     return true;
   }
 
-  /** A node stands still: what comes to it waits, and so do its timers. It still does what a test asks of it. */
+  /** Pauses a node: its incoming events and timers wait. Direct calls from the test still run. */
   pause(id: NodeId): void {
     if (this.isUp(id)) this.machine(id).pausedEvents ??= [];
   }
 
-  /** It runs again, and finds what came meanwhile, in order, before its timers. */
+  /** Resumes a paused node, which handles its queued events in order before its timers. */
   resume(id: NodeId): void {
     const machine = this.machine(id);
     const waiting = machine.pausedEvents ?? [];
@@ -56,13 +62,13 @@ export class RaftCluster extends RaftSimulation {
     for (const handler of waiting) this.after(0, handler);
   }
 
-  /** Closes the link between two nodes; both see it. It stays closed until `join`. */
+  /** Closes the link between two nodes and notifies both. The link stays closed until `join`. */
   sever(a: NodeId, b: NodeId): void {
     this.severed.add(linkKey(a, b));
     this.unlink(a, b);
   }
 
-  /** Sets a link up, if both live and nothing keeps them apart. */
+  /** Opens the link between two nodes if both are up, and undoes `sever`. */
   join(a: NodeId, b: NodeId): void {
     this.severed.delete(linkKey(a, b));
     if (a === b || this.machine(a).multi === null || this.machine(b).multi === null || this.links.has(linkKey(a, b)))
@@ -75,12 +81,12 @@ export class RaftCluster extends RaftSimulation {
       this.deliver(id, peer, 1, (multi) => multi.onConnected(peer, this.now));
   }
 
-  /** Messages one way are lost, and nobody sees it. */
+  /** Silently drops all messages from `from` to `to`. */
   block(from: NodeId, to: NodeId): void {
     this.blocked.add(`${from}>${to}`);
   }
 
-  /** Nothing gets to or from a node, and nobody sees it. */
+  /** Silently drops all messages to and from a node. */
   isolate(id: NodeId): void {
     for (const other of this.ids) {
       this.block(id, other);
@@ -88,7 +94,7 @@ export class RaftCluster extends RaftSimulation {
     }
   }
 
-  /** All links and disks work again. */
+  /** Restores all links and disks, and resumes paused nodes. */
   heal(): void {
     this.blocked.clear();
     this.severed.clear();
@@ -100,7 +106,7 @@ export class RaftCluster extends RaftSimulation {
     for (const a of this.ids) for (const b of this.ids) this.join(a, b);
   }
 
-  /** Time that a node's disk takes for a write; Infinity: it hangs. What is being written is done then, too. */
+  /** Sets the write latency of a node's disk, including for a write in progress. With Infinity, writes hang. */
   setDiskLatency(id: NodeId, ms: number): void {
     this.machine(id).setDiskLatency(ms, this.now);
   }
@@ -126,7 +132,7 @@ export class RaftCluster extends RaftSimulation {
     return started;
   }
 
-  /** Tells everyone who is up what the group is to become. */
+  /** Sets the target membership of `group` on every running node. */
   setTarget(target: Members, group = GROUP): void {
     this.voters_min = Math.min(this.voters_min, target.voters.length);
     for (const id of this.up) {
@@ -135,7 +141,7 @@ export class RaftCluster extends RaftSimulation {
     }
   }
 
-  /** Lets time pass. */
+  /** Advances simulated time by `ms`, running every event that becomes due. */
   advance(ms: number): this {
     const end = this.now + ms;
     while (this.step(end));
@@ -143,7 +149,10 @@ export class RaftCluster extends RaftSimulation {
     return this;
   }
 
-  /** Lets time pass until something holds. @throws Broken when it does not within `limit_ms`. Returns how long it took, ms. */
+  /**
+   * Advances simulated time until `condition` is true, and returns the elapsed ms.
+   * @throws RaftViolation after `limit_ms`
+   */
   until(condition: () => boolean, limit_ms = 20_000): number {
     const begin = this.now;
     while (!condition())
@@ -154,31 +163,31 @@ export class RaftCluster extends RaftSimulation {
     return this.now - begin;
   }
 
-  // --- what it sees ---
+  // --- inspection ---
 
-  /** Those that are up. */
+  /** IDs of the running nodes. */
   get up(): NodeId[] {
     return this.ids.filter((id) => this.isUp(id));
   }
 
-  /** Who leads in the highest term, or ''. */
+  /** Returns the ID of the leader with the highest term, or '' if there is no leader. */
   leader(group = GROUP): NodeId {
     const leaders = this.up.filter((id) => this.group(id, group).isLeader);
     return leaders.sort((a, b) => this.group(b, group).term - this.group(a, group).term)[0] ?? '';
   }
 
-  /** Who is up and does not lead. */
+  /** Returns the IDs of all running nodes except the leader. */
   followers(group = GROUP): NodeId[] {
     return this.up.filter((id) => id !== this.leader(group));
   }
 
-  /** Who takes part as far as the leader knows; nobody while there is none. */
+  /** Returns the members in the leader's configuration, or an empty list if there is no leader. */
   members(group = GROUP): NodeId[] {
     const leader = this.leader(group);
     return leader === '' ? [] : allMembers(this.group(leader, group).view().configuration);
   }
 
-  /** All members that are up have committed and applied all that anyone has, are whole, and know the leader. */
+  /** True if every running member knows the leader, is not under repair, and has applied the leader's whole log. */
   hasConverged(group = GROUP): boolean {
     const leader = this.leader(group);
     const members = this.members(group);

@@ -1,4 +1,4 @@
-/** Configurations: joint majorities, learners, and what is in force when (paper section 6). */
+/** Tests Raft configurations: joint majorities, learners, and which configuration is active (Raft paper, section 6). */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
 import { type EntryBatch, encodeEntryBatch } from '../../node/raft/run.js';

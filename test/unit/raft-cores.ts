@@ -1,4 +1,4 @@
-/** Several cores with simulated links, disks and time: everything that can happen between them, from one seed, checked after each event. */
+/** A seeded simulation of Raft nodes with their links, disks and clock. Safety is checked after every event. */
 import type { RaftGroup } from '../../node/raft/group.js';
 import type { MultiRaft } from '../../node/raft/multi.js';
 import type { EntryBatch } from '../../node/raft/run.js';
@@ -20,16 +20,16 @@ export interface RaftClusterOptions {
   readonly seed?: number;
   readonly ids?: readonly NodeId[];
   readonly groups?: readonly string[];
-  /** The first members; all nodes if nothing is said. */
+  /** The initial configuration. Default: all nodes are voters. */
   readonly configuration?: Configuration;
   readonly settings?: Partial<RaftSettings>;
 }
 
-/** What goes wrong with messages, percent, and how long they take. */
+/** Network conditions. `lose` and `double` are the percentages of lost and duplicated messages. */
 export interface NetworkConditions {
   lose: number;
   double: number;
-  /** Messages take from 1 ms to this: above 1, they overtake each other. */
+  /** Maximum message latency. Each message takes from 1 ms to this value, so a value above 1 reorders messages. */
   latency_ms: number;
 }
 
@@ -38,33 +38,33 @@ interface ScheduledEvent {
   readonly run: () => void;
 }
 
-/** A snapshot that was not answered by then has failed, ms. */
+/** A snapshot transfer fails if it is not acknowledged within this time. */
 const SNAPSHOT_TIMEOUT_MS = 300;
-/** How often a damaged replica asks for terms, ms. */
+/** Interval at which a replica under repair requests the terms of its peers. */
 const TERM_REQUEST_INTERVAL_MS = 20;
 
-/** The cores with their machines, and how messages, disks and timers go on between them. */
+/** Runs the simulated nodes: delivers messages, completes disk writes and fires timers in time order. */
 export class RaftSimulation {
   readonly random: RandomSource;
   readonly ids: readonly NodeId[];
   readonly checker: RaftSafetyChecker;
   readonly network: NetworkConditions = { lose: 0, double: 0, latency_ms: 1 };
-  /** One line for every change of a role. */
+  /** Log of role changes, crashes, snapshots and repairs, for failure messages. */
   readonly trace: string[] = [];
   now = 0;
-  /** Reads answered, snapshots sent, snapshots that took the place of a state, repairs that came to their end. */
+  /** Counts of served reads, sent snapshots, installed snapshots and completed repairs. */
   reads = 0;
   snapshots = 0;
   installed = 0;
   repairs = 0;
   readonly #machines = new Map<NodeId, SimulatedRaftNode>();
   #events: ScheduledEvent[] = [];
-  /** Links that are up, each with its own number: what is on its way dies with it. */
+  /** Open links, each with a unique number, so that messages in flight are lost when their link closes. */
   protected readonly links = new Map<string, number>();
   protected readonly severed = new Set<string>();
   protected readonly blocked = new Set<string>();
   protected linkNumber = 0;
-  /** So many voters there were or were to be at least. */
+  /** The smallest number of voters in the initial or any target configuration. */
   protected voters_min: number;
 
   constructor(options: RaftClusterOptions = {}) {
@@ -96,12 +96,12 @@ export class RaftSimulation {
     return found;
   }
 
-  /** An integer of 0 to `below` - 1. */
+  /** Returns a random integer from 0 to `below` - 1. */
   pick(below: number): number {
     return this.random.uint32() % below;
   }
 
-  /** The process dies. What was being written may be there or not: the whole batch or nothing of it. */
+  /** Crashes a node. A write batch in progress is randomly either persisted completely or lost. */
   crash(id: NodeId): void {
     const machine = this.machine(id);
     if (machine.multi === null) return;
@@ -110,7 +110,7 @@ export class RaftSimulation {
     for (const other of this.ids) this.unlink(id, other);
   }
 
-  // The next thing that is due: an event, a disk that is done, a timer.
+  // Runs the next event, disk completion or timer. Returns false if none is due by `end`.
   protected step(end: number): boolean {
     let event: ScheduledEvent | null = null;
     for (const candidate of this.#events) if (event === null || candidate.due < event.due) event = candidate;
@@ -166,7 +166,8 @@ export class RaftSimulation {
     });
   }
 
-  // A leader's shell: offers its newest checkpoint, sends the rows, waits for an answer.
+  // Simulates the leader's side of a snapshot transfer: offers the newest checkpoint, sends it and waits for a
+  // response.
   #sendSnapshot(machine: SimulatedRaftNode, raft: RaftGroup, to: NodeId): void {
     const { checkpoint } = machine.diskOf(raft.id);
     if (checkpoint === null) throw new RaftViolation(`${machine.id} has no checkpoint for ${to}`);
@@ -190,7 +191,7 @@ export class RaftSimulation {
     });
   }
 
-  // A follower's shell: the rows are durable. They may count and the process die before it has done anything else.
+  // Simulates the follower's side once the snapshot is durable. The node can crash directly after installing it.
   #receiveSnapshot(
     machine: SimulatedRaftNode,
     group: string,
@@ -212,7 +213,7 @@ export class RaftSimulation {
     );
   }
 
-  // A damaged replica asks all others for their terms until each has answered, over the links of this life.
+  // Makes a replica under repair request every peer's term, until all have responded or the node restarts.
   protected requestTerms(machine: SimulatedRaftNode, raft: RaftGroup): void {
     const terms = new Map<NodeId, number>();
     const others = this.ids.filter((id) => id !== machine.id);
@@ -232,7 +233,7 @@ export class RaftSimulation {
     sendRequests();
   }
 
-  // It is written down; the process may die before it knows.
+  // Persists the end of a repair. The node can crash before Raft is notified.
   #finishRepair(machine: SimulatedRaftNode, raft: RaftGroup): void {
     this.after(1 + this.pick(5), () => {
       if (machine.multi?.groups.get(raft.id) !== raft) return;
@@ -255,7 +256,7 @@ export class RaftSimulation {
     }
   }
 
-  // Something that comes to `id` over its link to `peer`, if that is still the same when it arrives.
+  // Delivers an event to `id` after `ms`, unless its link to `peer` has closed or been replaced by then.
   protected deliver(id: NodeId, peer: NodeId, ms: number, arrive: (multi: MultiRaft) => void): void {
     const link = this.links.get(linkKey(id, peer));
     if (link === undefined) return;
@@ -266,14 +267,14 @@ export class RaftSimulation {
 
   protected unlink(a: NodeId, b: NodeId): void {
     if (!this.links.delete(linkKey(a, b))) return;
-    // What was coming over it comes no more.
+    // A closed link aborts incoming snapshots, so both nodes resume applying entries.
     for (const id of [a, b])
       for (const group of this.machine(id).multi?.groups.keys() ?? []) this.machine(id).resume(group);
     this.dispatch(a, (multi) => multi.onDisconnected(b, this.now));
     this.dispatch(b, (multi) => multi.onDisconnected(a, this.now));
   }
 
-  // Something happens to a node, now or when it runs again; never to its next life.
+  // Runs `action` on a node now, or when it resumes if it is paused. The action is dropped if the node restarts first.
   protected dispatch(id: NodeId, action: (multi: MultiRaft) => void): void {
     const machine = this.machine(id);
     const { multi } = machine;
@@ -308,7 +309,7 @@ export class RaftSimulation {
   }
 }
 
-/** Name of the link between two nodes. */
+/** Returns the key of the link between two nodes, regardless of their order. */
 export function linkKey(a: NodeId, b: NodeId): string {
   return a < b ? `${a}-${b}` : `${b}-${a}`;
 }

@@ -1,15 +1,15 @@
-/** A disk of one group for tests of several cores: hard state, runs and the newest checkpoint; what recovery finds there, and what damage takes. */
+/** The simulated disk of one Raft replica: hard state, log and newest checkpoint, with recovery and data loss. */
 import { decodeEntryBatch, type EntryBatch, lastIndexOf } from '../../node/raft/run.js';
 import type { RaftCheckpoint } from '../../node/raft/snapshots.js';
 import type { LogWrite } from '../../node/raft/state.js';
 import type { HardState } from '../../node/raft/types.js';
 
-/** A checkpoint with the state it stands for: all entries that were applied. */
+/** A checkpoint with its state, which is the list of all applied entries. */
 export interface StoredCheckpoint extends RaftCheckpoint {
   readonly applied: readonly string[];
 }
 
-/** What damage may take: everything; the log and its hard state; the end of the log; the checkpoint. */
+/** Kinds of data loss: everything, the log with the hard state, the end of the log, or the checkpoint. */
 export const DATA_LOSS_KINDS = ['all', 'log', 'tail', 'checkpoint'] as const;
 export type DataLossKind = (typeof DATA_LOSS_KINDS)[number];
 
@@ -17,15 +17,18 @@ export class ReplicaDisk {
   state: HardState = { term: 0, vote: '' };
   runs: EntryBatch[] = [];
   checkpoint: StoredCheckpoint | null = null;
-  /** The identity says so: part of what stood here was lost. */
+  /** True from a data loss until the repair completes. A real node stores this flag in its identity file. */
   repairing = false;
-  /** The log begins behind this index; runs that were given back lie before it. */
+  /** The log starts after this index. Earlier entry batches have been compacted. */
   #startIndex = 0;
-  /** What was lost, until the repair is over: terms by index, and the index of a checkpoint. */
+  /** The terms of lost entries by index, and the index of the lost checkpoint. Cleared when the repair completes. */
   readonly #lost = new Map<number, number>();
   #lostCheckpoint = 0;
 
-  /** Hard state first, then a new start, then runs; `bytes` are those that the runs had when the write began. */
+  /**
+   * Writes the hard state, then the new log start, then the entry batches. `bytes` holds the batches' contents from
+   * when the write began.
+   */
   write({ hardState, start, batches }: LogWrite, bytes: readonly (Buffer | null)[]): void {
     if (hardState !== null) this.state = hardState;
     if (start !== null) {
@@ -41,13 +44,15 @@ export class ReplicaDisk {
     });
   }
 
-  /** Entries up to `index` may go: whole runs do. */
+  /** Deletes the entry batches that end at or before `index`. */
   compact(index: number): void {
     while (this.runs[0] !== undefined && lastIndexOf(this.runs[0]) <= index)
       this.#startIndex = lastIndexOf(this.runs.shift() as EntryBatch);
   }
 
-  /** What a start begins with: a log that does not agree with its checkpoint, or ends before it, counts for nothing. */
+  /**
+   * Returns the log as recovery finds it. A log that conflicts with the checkpoint, or ends before it, is discarded.
+   */
   recoverLog(): EntryBatch[] {
     const { checkpoint } = this;
     const follows = checkpoint !== null && this.runs[0]?.first === checkpoint.index + 1;
@@ -55,7 +60,7 @@ export class ReplicaDisk {
     return this.runs.map((run) => ({ ...run }));
   }
 
-  /** Takes something away. `from`: the first entry that is gone from the end of the log. */
+  /** Destroys data. For the kind 'tail', `from` is the index of the first lost entry. */
   loseData(kind: DataLossKind, from = 1): void {
     for (const run of this.runs)
       for (let index = run.first; index <= lastIndexOf(run); index++) this.#lost.set(index, run.term);
@@ -65,34 +70,35 @@ export class ReplicaDisk {
     if (kind === 'all' || kind === 'checkpoint') this.checkpoint = null;
     if (kind === 'all' || kind === 'log') this.runs = [];
     if (kind === 'tail') this.#truncate(from);
-    // What follows on nothing cannot be read.
+    // Without a checkpoint, a log that does not start at index 1 is unusable.
     if (this.checkpoint === null && (this.runs[0]?.first ?? 1) > 1) this.runs = [];
     if (this.runs.length === 0) this.#startIndex = 0;
   }
 
-  /** The repair is over. */
   finishRepair(): void {
     this.repairing = false;
     this.#lost.clear();
     this.#lostCheckpoint = 0;
   }
 
-  /** Term of an entry in the log; undefined when it is not there. */
+  /** Returns the term of the log entry at `index`, or undefined if the disk does not have it. */
   termAt(index: number): number | undefined {
     return this.runs.find((run) => run.first <= index && index <= lastIndexOf(run))?.term;
   }
 
-  /** Whether an entry, of that term if it is committed, is here: in the checkpoint or in the log. */
+  /** True if the checkpoint covers `index`, or the log has an entry of `term` there. */
   hasEntry(index: number, term: number): boolean {
     return index <= (this.checkpoint?.index ?? 0) || this.termAt(index) === term;
   }
 
-  /** Whether it was here, or is. A replica under repair does not vote: what it has lost still counts for the group. */
+  /**
+   * True if the disk has the entry or lost it. A lost entry still counts, because a replica under repair does not vote.
+   */
   hasOrLostEntry(index: number, term: number): boolean {
     return this.hasEntry(index, term) || index <= this.#lostCheckpoint || this.#lost.get(index) === term;
   }
 
-  // What replay will find: later runs cut earlier ones.
+  // Appends an entry batch as log replay would: a later batch truncates the entries that it overlaps.
   #append(location: Buffer): void {
     const run = { ...decodeEntryBatch(location), bytes: null, location };
     this.#truncate(run.first);

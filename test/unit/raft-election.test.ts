@@ -1,4 +1,4 @@
-/** Elections: who asks, who grants, what a vote rests on. Sections are those of the Raft paper and thesis. */
+/** Tests Raft elections on a single replica. Section numbers refer to the Raft paper and thesis. */
 import { expect } from 'chai';
 import {
   append,

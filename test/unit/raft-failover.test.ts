@@ -1,4 +1,4 @@
-/** Elections in a whole group: leaders that die, nodes that come back, links that work one way. All times are simulated. */
+/** Tests elections in a simulated Raft group: leader crashes, returning nodes and one-way partitions. */
 import { expect } from 'chai';
 import { RaftCluster } from './raft-cluster.js';
 
@@ -70,7 +70,7 @@ describe('failover in a simulated Raft group', () => {
       const cluster = startCluster(seed);
       const [a = '', b = ''] = cluster.followers();
       cluster.crash(cluster.leader());
-      // Both at once, again and again: only chance can part them.
+      // Both followers time out simultaneously, three times, so only randomized timeouts can break the tie.
       for (let i = 0; i < 3; i++) for (const id of [a, b]) cluster.group(id).tick(cluster.group(id).deadline());
       cluster.until(() => cluster.leader() !== '', 10 * ELECTION_MS);
     }

@@ -1,4 +1,4 @@
-/** The follower: what it takes, what it cuts, what it says it has. Sections are those of the Raft paper. */
+/** Tests how a Raft follower accepts, truncates and acknowledges entries. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
@@ -161,7 +161,7 @@ describe('delayed, duplicated or reordered Raft appends', () => {
         const log = steps.map((step) => (term += step));
         const committed = Math.min(commit, log.length);
         const sharedPrefix = log.slice(0, other % (log.length + 1));
-        // What it has besides was left by a leader before and is not the leader's.
+        // The follower has a prefix of the leader's log, plus one entry left by an earlier leader.
         const core = new RaftHarness({
           runs: logOf([...sharedPrefix, ...(sharedPrefix.length < log.length ? [log.at(-1) as number] : [])]),
           hardState: { term: term + 1, vote: '' },

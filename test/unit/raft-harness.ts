@@ -1,4 +1,4 @@
-/** One replica by itself, for tests: the test plays its peers, its clock and its disk by hand. Nothing happens unless it is told to. */
+/** Drives a single Raft replica in tests. The test supplies the peers' messages, the clock and the disk completions. */
 import { expect } from 'chai';
 import { RaftGroup } from '../../node/raft/group.js';
 import { decodeEntryBatch, type EntryBatch, encodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
@@ -21,9 +21,8 @@ import {
 } from '../../node/raft/types.js';
 import { seededRandom } from '../simulation/time.js';
 
-/** The group of all tests. */
+/** Name of the Raft group in these tests. */
 export const GROUP = 'g';
-/** Kind of the entries that tests propose. */
 const TEXT_ENTRY_KIND = 16;
 
 export interface RaftHarnessOptions {
@@ -32,13 +31,13 @@ export interface RaftHarnessOptions {
   readonly configuration?: Configuration;
   readonly settings?: Partial<RaftSettings>;
   readonly hardState?: HardState;
-  /** Terms of the entries that are on its disk, one run each. */
+  /** Terms of the entries on the replica's disk. Each entry forms its own entry batch. */
   readonly log?: readonly number[];
-  /** Or the runs themselves. */
+  /** The entry batches on the replica's disk. Overrides `log`. */
   readonly runs?: readonly EntryBatch[];
-  /** Configurations in those. */
+  /** The configuration entries in the replica's initial log. */
   readonly configurations?: readonly IndexedConfiguration[];
-  /** What it starts from. */
+  /** The checkpoint from which the replica starts. */
   readonly start?: RaftCheckpoint;
   readonly repairing?: boolean;
   readonly seed?: number;
@@ -48,18 +47,18 @@ export class RaftHarness {
   readonly id: NodeId;
   readonly raft: RaftGroup;
   now = 10_000;
-  /** What left it and has not been looked at, in order. */
+  /** Messages that the replica has sent and the test has not yet taken, in order. */
   sent: OutgoingMessage[] = [];
   reads: ReadIndexResult[] = [];
-  /** Runs that it wants read from its disk. */
+  /** Entry batches that the replica has requested from its disk. */
   loads: EntryBatch[] = [];
-  /** Followers that it wants sent a snapshot. */
+  /** Followers for which the replica has requested a snapshot transfer. */
   snapshots: NodeId[] = [];
-  /** How often it said that it is whole again. */
+  /** Number of times that the replica reported a completed repair. */
   repaired = 0;
-  /** How often it said that its role, term, leader or configuration is another one. */
+  /** Number of times that the replica reported a change of role, term, leader or configuration. */
   changed = 0;
-  /** Saves that were begun and are not durable yet. */
+  /** Writes that have started but are not yet durable. */
   readonly saving: LogWrite[] = [];
   #round = 0;
 
@@ -84,14 +83,14 @@ export class RaftHarness {
     this.#collectOutput();
   }
 
-  // --- what happens to it ---
+  // --- inputs ---
 
   receive(from: NodeId, message: GroupMessage): this {
     this.raft.receive(from, message, this.#round + 1, this.now);
     return this.#collectOutput();
   }
 
-  /** A heartbeat of `from`. Returns what the answer says of this group. */
+  /** Delivers a heartbeat from `from`. Returns null if the replica follows it, and otherwise the term for the reply. */
   heartbeat(from: NodeId, term: number, commit = 0, time = 0): number | null {
     const stray = this.raft.onHeartbeat(from, term, commit, time, this.now);
     this.#collectOutput();
@@ -108,7 +107,7 @@ export class RaftHarness {
     return this.#collectOutput();
   }
 
-  /** Lets time pass; timers that run out do so at their time. */
+  /** Advances the clock by `ms`, and fires each timer at its deadline. */
   advance(ms: number): this {
     const end = this.now + ms;
     while (this.raft.deadline() <= end) {
@@ -120,7 +119,7 @@ export class RaftHarness {
     return this;
   }
 
-  /** Lets the election timer run out. */
+  /** Advances the clock until the election timer fires. */
   timeOut(): this {
     return this.advance(this.raft.deadline() - this.now);
   }
@@ -131,24 +130,24 @@ export class RaftHarness {
     return result;
   }
 
-  /** Asks for a read; its result comes to `reads`. */
+  /** Requests a read index. The result appears in `reads`. */
   read(context: number): this {
     this.raft.requestReadIndex(context, this.#round + 1, this.now);
     return this.#collectOutput();
   }
 
-  /** Cluster time as it knows it. */
+  /** Cluster time according to this replica. */
   get time(): number {
     return this.raft.clusterTimeAt(this.now);
   }
 
-  /** Says what the group is to become. */
+  /** Sets the target membership of the Raft group. */
   setTarget(voters: readonly NodeId[], learners: readonly NodeId[] = []): this {
     this.raft.setTargetMembers({ voters, learners }, this.now);
     return this.#collectOutput();
   }
 
-  /** Whom it would hand over to. */
+  /** The node that this leader would choose for a leadership transfer. */
   get transferTarget(): NodeId {
     return this.raft.bestTransferTarget(this.now);
   }
@@ -159,29 +158,31 @@ export class RaftHarness {
     return started;
   }
 
-  /** Sends a heartbeat round to all of `peers`; returns its number and what it told each. */
+  /** Starts a heartbeat round to `peers`. Returns the round number and the heartbeat row for each peer. */
   beat(...peers: NodeId[]): { round: number; rows: ReturnType<RaftGroup['heartbeatFor']>[] } {
     this.#round++;
     return { round: this.#round, rows: peers.map((peer) => this.raft.heartbeatFor(peer, this.#round, this.now)) };
   }
 
-  /** `from` answers a round, the last one if nothing is said, sent just now. */
+  /**
+   * Delivers a heartbeat reply from `from`. By default it responds to the latest round, as if sent at the current time.
+   */
   replyToRound(from: NodeId, options: { round?: number; sentAt?: number; stray?: number } = {}): this {
     const { round = this.#round, sentAt = this.now, stray = null } = options;
     this.raft.onHeartbeatReply(from, round, sentAt, stray, this.now);
     return this.#collectOutput();
   }
 
-  // --- its disk ---
+  // --- disk ---
 
-  /** Begins a save, if there is anything to save. */
+  /** Starts a write if the replica has anything to persist. */
   startSave(): this {
     const save = this.raft.takeWrite(this.now);
     if (save !== null) this.saving.push(save);
     return this;
   }
 
-  /** The oldest save becomes durable. */
+  /** Makes the oldest pending write durable. */
   finishSave(): this {
     const save = this.saving.shift();
     if (save === undefined) throw new Error('no write is pending');
@@ -190,13 +191,13 @@ export class RaftHarness {
     return this.#collectOutput();
   }
 
-  /** Everything becomes durable. */
+  /** Completes writes until the replica has nothing left to persist. */
   sync(): this {
     for (this.startSave(); this.saving.length > 0; this.startSave()) this.finishSave();
     return this;
   }
 
-  /** Reads from disk what it asked for, all or as many as said. */
+  /** Completes the first `count` disk reads that the replica requested (default: all). */
   load(count = this.loads.length): this {
     for (const entryBatch of this.loads.splice(0, count)) {
       this.raft.onBatchLoaded(entryBatch, entryBatch.location as Buffer, this.now);
@@ -205,7 +206,7 @@ export class RaftHarness {
     return this;
   }
 
-  /** A snapshot as of `index`, whose last entry is of `term`, counts. */
+  /** Installs a snapshot whose last entry has `index` and `term`. Returns whether the replica accepted it. */
   install(index: number, term: number, overrides: Partial<RaftSnapshot> = {}): boolean {
     const { configuration } = this.raft.view();
     const installed = this.raft.installSnapshot(
@@ -216,7 +217,7 @@ export class RaftHarness {
     return installed;
   }
 
-  /** What it wanted sent to `peer` is there. */
+  /** Reports that the snapshot transfer to `peer` succeeded. */
   snapshotSent(peer: NodeId, index: number): this {
     this.raft.onSnapshotSent(peer, index, this.now);
     return this.#collectOutput();
@@ -227,7 +228,7 @@ export class RaftHarness {
     return this.#collectOutput();
   }
 
-  /** A checkpoint as of what is applied is flushed, and the log up to `index` goes. */
+  /** Compacts the log up to `index`, as if a checkpoint that covers it had been flushed. */
   compact(index: number): this {
     this.raft.compact(index, Math.max(index, this.raft.view().snapshot));
     return this.#collectOutput();
@@ -243,15 +244,15 @@ export class RaftHarness {
     return this.#collectOutput();
   }
 
-  /** Everything that is committed has been applied. */
+  /** Marks all committed entries as applied. */
   apply(): this {
     this.raft.onApplied(this.raft.commit);
     return this;
   }
 
-  // --- what came of it ---
+  // --- outputs ---
 
-  /** Takes what was sent of one kind, to one peer or to all. */
+  /** Removes and returns the sent messages of `kind`, optionally only those to the peer `to`. */
   take<K extends GroupMessage['kind']>(kind: K, to?: NodeId): Extract<GroupMessage, { kind: K }>[] {
     const matches = (item: OutgoingMessage) => item.message.kind === kind && (to === undefined || item.to === to);
     const taken = this.sent.filter(matches);
@@ -259,14 +260,14 @@ export class RaftHarness {
     return taken.map(({ message }) => message as Extract<GroupMessage, { kind: K }>);
   }
 
-  /** The one message of a kind to a peer. */
+  /** Removes and returns the sent message of `kind`, and asserts that there is exactly one. */
   takeOne<K extends GroupMessage['kind']>(kind: K, to?: NodeId): Extract<GroupMessage, { kind: K }> {
     const taken = this.take(kind, to);
     expect(taken, `sent ${kind} messages`).to.have.length(1);
     return taken[0] as Extract<GroupMessage, { kind: K }>;
   }
 
-  /** The terms of its log's entries, from the first that is there on. */
+  /** The terms of the log's entries, starting at the first entry that is not compacted. */
   get terms(): number[] {
     const { first, last } = this.raft.log;
     return Array.from({ length: last - first + 1 }, (_, i) => this.raft.log.termAt(first + i) ?? 0);
@@ -289,7 +290,7 @@ export class RaftHarness {
   }
 }
 
-/** A replica that leads its next term, its no-op on its disk but on no other; nothing it sent until then is kept. */
+/** Creates a newly elected leader whose no-op entry is only on its own disk. Its sent messages are cleared. */
 export function newLeader(options: RaftHarnessOptions = {}): RaftHarness {
   const core = new RaftHarness(options);
   const peers = peersOf(core);
@@ -303,7 +304,7 @@ export function newLeader(options: RaftHarnessOptions = {}): RaftHarness {
   return core;
 }
 
-/** A leader whose no-op everyone holds and knows to be committed. */
+/** Creates a leader whose no-op entry is committed, applied and acknowledged by every peer. */
 export function settledLeader(options: RaftHarnessOptions = {}): RaftHarness {
   const core = newLeader(options);
   for (const peer of peersOf(core)) core.receive(peer, ack(core.raft.term, core.raft.log.last));
@@ -312,7 +313,7 @@ export function settledLeader(options: RaftHarnessOptions = {}): RaftHarness {
   return core;
 }
 
-/** A follower of `from` that has heard from it just now. */
+/** Creates a follower that has just received a heartbeat from the leader `from`. */
 export function follower(from: NodeId, options: RaftHarnessOptions = {}): RaftHarness {
   const core = new RaftHarness(options);
   core.link(...peersOf(core));
@@ -322,12 +323,12 @@ export function follower(from: NodeId, options: RaftHarnessOptions = {}): RaftHa
   return core;
 }
 
-/** Makes an entry of a word. */
+/** Creates a proposal whose payload is `text`. */
 export function textEntry(text: string): Proposal {
   return { kind: TEXT_ENTRY_KIND, payload: Buffer.from(text) };
 }
 
-/** A checkpoint of the usual three as of an entry. */
+/** Creates a checkpoint at `index` and `term`, with the voters n1, n2 and n3 by default. */
 export function checkpoint(index: number, term: number, overrides: Partial<RaftCheckpoint> = {}): RaftCheckpoint {
   return {
     index,
@@ -338,19 +339,19 @@ export function checkpoint(index: number, term: number, overrides: Partial<RaftC
   };
 }
 
-/** A run of words. */
+/** Creates an entry batch that starts at index `first`, with one entry per string. */
 export function entryBatch(term: number, first: number, payloads: readonly string[], time = 0): EntryBatch {
   return encodeEntryBatch(GROUP, term, first, time, payloads.map(textEntry));
 }
 
-/** One run for each entry of these terms. */
+/** Creates a log with one single-entry batch for each of `terms`. */
 export function logOf(terms: readonly number[], first = 1): EntryBatch[] {
   return terms.map((term, i) =>
     encodeEntryBatch(GROUP, term, first + i, 0, [{ kind: NOOP_ENTRY, payload: Buffer.from(`${first + i}`) }]),
   );
 }
 
-/** An append of runs that follow (`previousIndex`, `previousTerm`). */
+/** Creates an append whose entry batches follow the entry (`previousIndex`, `previousTerm`). */
 export function append(
   term: number,
   previousIndex: number,
@@ -370,7 +371,7 @@ export function reject(term: number, match: number, hintIndex: number, hintTerm:
   return appendReply(term, true, match, hintIndex, hintTerm);
 }
 
-/** The same answer of a replica under repair. */
+/** Returns a copy of `reply` marked as coming from a replica under repair. */
 export function repairing(reply: AppendReply): AppendReply {
   return { ...reply, repairing: true };
 }
@@ -393,7 +394,7 @@ export function refuseVote(term: number, pre = false): VoteReply {
   return { kind: 'vote_reply', group: GROUP, term, pre, granted: false };
 }
 
-/** Index of the last entry of an append, or of what it follows. */
+/** Returns the index of an append's last entry, or its `previousIndex` if it is empty. */
 export function lastIndexIn(message: AppendRequest): number {
   const last = message.runs.at(-1);
   return last === undefined ? message.previousIndex : lastIndexOf(decodeEntryBatch(last));

@@ -1,4 +1,4 @@
-/** Leaders that watch themselves, and leaders that hand over. Sections are those of the Raft thesis. */
+/** Tests when a Raft leader steps down or transfers leadership. Section numbers refer to the Raft thesis. */
 import { expect } from 'chai';
 import { RaftCluster } from './raft-cluster.js';
 import { ack, append, follower, GROUP, newLeader, settledLeader } from './raft-harness.js';

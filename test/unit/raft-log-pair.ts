@@ -1,11 +1,11 @@
-/** A log beside a plain array of entries, which has to tell the same whatever is done to both. */
+/** A model test of `RaftLog`: applies each command to both the log and a plain array, and checks that they agree. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { RaftLog } from '../../node/raft/log.js';
 import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
 import { entryBatch } from './raft-harness.js';
 
-/** What can be done to both. */
+/** An operation that is applied to both the log and the reference array. */
 export type LogCommand =
   | { readonly do: 'append'; readonly term: number; readonly sizes: readonly number[] }
   | { readonly do: 'truncate'; readonly at: number }
@@ -47,17 +47,17 @@ export const anyLogCommand: fc.Arbitrary<LogCommand> = fc.oneof(
   },
 );
 
-/** A log, the plain array beside it, and a disk. */
+/** A `RaftLog` with its reference array and a simulated disk. */
 export class LogWithModel {
   readonly log: RaftLog;
-  /** Index 0 is entry 1. */
+  /** The reference array. Element 0 is the entry at log index 1. */
   readonly model: { term: number; payload: string }[] = [];
   durable = 0;
   applied = 0;
-  /** What lies at or below it is purged. */
+  /** Entries at or below this index are compacted. */
   start = 0;
   #unsaved: EntryBatch[] = [];
-  /** What is being written: runs, and up to where it proves the log. */
+  /** The write in progress: its entry batches, and the last index that it makes durable. */
   #saving: { runs: { run: EntryBatch; bytes: Buffer }[]; last: number } | null = null;
   #entryCount = 0;
 
@@ -129,7 +129,7 @@ export class LogWithModel {
     this.#compareWithModel();
   }
 
-  // A checkpoint of another as of `index`: of the entry that is here, or of one of a later term.
+  // Installs a snapshot at `index`. Its term matches the local entry if `agrees`, and is otherwise higher.
   #installSnapshot(index: number, agrees: boolean): void {
     const { log, model } = this;
     const localTerm = log.termAt(index);
@@ -203,7 +203,7 @@ export class LogWithModel {
   }
 }
 
-/** The entries of a run. */
+/** Returns the payloads of an entry batch as strings. */
 export function decodePayloads(batch: EntryBatch): string[] {
   const payloads: string[] = [];
   forEachEntry(batch.bytes ?? Buffer.alloc(0), batch.first, lastIndexOf(batch), (_, entry) =>

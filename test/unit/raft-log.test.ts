@@ -1,4 +1,4 @@
-/** The log of a replica against a plain array of entries: whatever is done to both, they tell the same. */
+/** Tests `RaftLog`, partly by comparing it with a plain array of entries under random operations. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { RaftLog } from '../../node/raft/log.js';
@@ -7,7 +7,9 @@ import { InvariantError } from '../../node/raft/types.js';
 import { append, entryBatch, follower, logOf, settledLeader, textEntry } from './raft-harness.js';
 import { anyLogCommand, decodePayloads, type LogCommand, LogWithModel } from './raft-log-pair.js';
 
-/** A run that reaches behind the start loses all that lies there. */
+/**
+ * Regression example: an entry batch spans the log's start, and truncation removes all of its entries after the start.
+ */
 const TRUNCATE_TO_START: LogCommand[] = [
   { do: 'append', term: 0, sizes: [0, 0] },
   { do: 'save' },

@@ -1,4 +1,7 @@
-/** A machine for tests of several cores: a disk that outlives the process, what is on its way to it, and a state machine that remembers all. */
+/**
+ * One node of the Raft simulation: a disk that survives crashes, pending writes, and a state machine that records every
+ * entry.
+ */
 import { readConfiguration } from '../../node/raft/configuration.js';
 import { RaftGroup } from '../../node/raft/group.js';
 import { MultiRaft } from '../../node/raft/multi.js';
@@ -8,10 +11,10 @@ import type { Configuration, NodeId, RaftSettings } from '../../node/raft/types.
 import { type CheckedNode, RaftViolation } from './raft-checks.js';
 import { ReplicaDisk, type StoredCheckpoint } from './raft-disk.js';
 
-/** A read that was asked for. */
+/** A read request and, once it completes, its result. */
 export interface PendingRead {
   readonly node: NodeId;
-  /** What was committed when it was asked. */
+  /** The highest committed index when the read was requested. A result below this index is stale. */
   readonly minIndex: number;
   result: ReadIndexResult | null;
 }
@@ -26,29 +29,29 @@ export interface RaftNodeOptions {
 interface PendingSave {
   readonly group: RaftGroup;
   readonly save: LogWrite;
-  /** As handed over: a run may be cut while it is being written. */
+  /** The bytes of the entry batches when the write began, because a batch can be truncated during the write. */
   readonly bytes: (Buffer | null)[];
 }
 
 export class SimulatedRaftNode implements CheckedNode {
   readonly id: NodeId;
   readonly disk = new Map<string, ReplicaDisk>();
-  /** null while the process is down. */
+  /** The node's Raft replicas, or null while the node is down. */
   multi: MultiRaft | null = null;
-  /** How long a write takes; Infinity: it hangs. */
+  /** Latency of a disk write. With Infinity, writes hang. */
   disk_ms = 1;
   savedAt = Number.POSITIVE_INFINITY;
-  /** What has come to it while it stood still, in order; null while it runs. */
+  /** Events that arrived while the node was paused, in order. Null if the node is not paused. */
   pausedEvents: (() => void)[] | null = null;
-  /** Reads of its present life: as with real nodes, each life counts its contexts from 1. */
+  /** Reads requested since the last start. As on a real node, read contexts restart from 1. */
   reads: PendingRead[] = [];
   readonly #options: RaftNodeOptions;
   #saving: PendingSave[] = [];
-  /** By group: all entries applied, from index 1 on. */
+  /** The applied entries of each Raft group, from index 1. */
   readonly #states = new Map<string, string[]>();
-  /** Groups that wait for rows of a snapshot: they apply nothing meanwhile. */
+  /** Raft groups that are receiving a snapshot, and therefore apply no entries. */
   readonly #suspended = new Set<string>();
-  /** Checkpoints on their way to the disk. */
+  /** Checkpoints that are being written, by Raft group. */
   readonly #flushing = new Map<string, StoredCheckpoint>();
 
   constructor(id: NodeId, options: RaftNodeOptions) {
@@ -63,7 +66,7 @@ export class SimulatedRaftNode implements CheckedNode {
     for (const group of this.#options.groups) this.multi.add(this.#recover(group, now));
   }
 
-  /** Whatever was not durable is lost; what was being written is whole or not there at all. */
+  /** Discards all volatile state. Writes in progress are persisted completely if `written`, and are otherwise lost. */
   crash(written: boolean): void {
     if (written) {
       this.#write();
@@ -77,7 +80,7 @@ export class SimulatedRaftNode implements CheckedNode {
     this.savedAt = Number.POSITIVE_INFINITY;
   }
 
-  /** When it has something to do by itself. */
+  /** The time of the node's next timer or disk completion. */
   get nextDeadline(): number {
     if (this.pausedEvents !== null) return Number.POSITIVE_INFINITY;
     const { nextHeartbeatAt, nextTickAt } = this.multi ?? {
@@ -87,7 +90,7 @@ export class SimulatedRaftNode implements CheckedNode {
     return Math.min(this.savedAt, nextHeartbeatAt, nextTickAt);
   }
 
-  /** What is being written. */
+  /** The writes in progress. */
   get saving(): readonly LogWrite[] {
     return this.#saving.map(({ save }) => save);
   }
@@ -98,7 +101,6 @@ export class SimulatedRaftNode implements CheckedNode {
     return disk;
   }
 
-  /** All that a group has applied. */
   appliedEntries(group: string): readonly string[] {
     return this.#states.get(group) ?? [];
   }
@@ -108,7 +110,7 @@ export class SimulatedRaftNode implements CheckedNode {
     if (this.#saving.length > 0) this.savedAt = now + ms;
   }
 
-  /** Begins to write what the groups want durable, unless something is being written. */
+  /** Starts a disk write of the pending changes of all Raft groups, unless a write is in progress. */
   startWrite(now: number): void {
     if (this.#saving.length > 0) return;
     for (const group of this.multi?.groups.values() ?? []) {
@@ -118,14 +120,14 @@ export class SimulatedRaftNode implements CheckedNode {
     if (this.#saving.length > 0) this.savedAt = now + this.disk_ms;
   }
 
-  /** What was being written is durable. */
+  /** Completes the disk write in progress, and notifies the Raft groups. */
   finishWrite(now: number): void {
     this.#write();
     this.savedAt = Number.POSITIVE_INFINITY;
     for (const { group, save } of this.#saving.splice(0)) group.onWriteDurable(save.sequence, now);
   }
 
-  /** Applies what is committed. */
+  /** Applies the committed entries of `raft`, unless it is receiving a snapshot. */
   apply(raft: RaftGroup): void {
     const state = this.#states.get(raft.id) ?? [];
     this.#states.set(raft.id, state);
@@ -144,9 +146,12 @@ export class SimulatedRaftNode implements CheckedNode {
     else raft.onApplied(state.length);
   }
 
-  // --- checkpoints and snapshots ------------------------------------------------------------------------------------------------------
+  // --- checkpoints and snapshots ---
 
-  /** The state as it stands, to be flushed. null when that may not be, or would bring nothing. */
+  /**
+   * Captures the applied state as a checkpoint. Returns null if that is currently unsafe, or if nothing new was
+   * applied.
+   */
   captureCheckpoint(raft: RaftGroup): StoredCheckpoint | null {
     const applied = this.appliedEntries(raft.id);
     const index = applied.length;
@@ -162,12 +167,15 @@ export class SimulatedRaftNode implements CheckedNode {
     };
   }
 
-  /** A checkpoint is on its way to the disk. */
+  /** Starts writing a checkpoint to disk. */
   startFlush(group: string, checkpoint: StoredCheckpoint): void {
     this.#flushing.set(group, checkpoint);
   }
 
-  /** It is there, unless another one has taken its place: all but `tail` entries below it go. */
+  /**
+   * Completes a checkpoint write, unless a newer checkpoint replaced it. Compacts the log, keeping `tail` entries
+   * before the checkpoint.
+   */
   finishFlush(raft: RaftGroup, tail: number): void {
     const checkpoint = this.#flushing.get(raft.id);
     const disk = this.diskOf(raft.id);
@@ -178,7 +186,7 @@ export class SimulatedRaftNode implements CheckedNode {
     disk.compact(raft.log.start.index);
   }
 
-  /** Rows of a snapshot come in. */
+  /** Stops applying entries of `group` while it receives a snapshot. */
   suspend(group: string): void {
     this.#suspended.add(group);
   }
@@ -187,7 +195,7 @@ export class SimulatedRaftNode implements CheckedNode {
     this.#suspended.delete(group);
   }
 
-  /** The rows of a snapshot are durable: they count, unless the core has gone on. */
+  /** Installs a durable snapshot. Returns false if the replica has advanced and no longer accepts it. */
   install(raft: RaftGroup, checkpoint: StoredCheckpoint, leaderTerm: number, now: number): boolean {
     this.#suspended.delete(raft.id);
     if (!raft.canInstall(checkpoint.index, leaderTerm)) return false;

@@ -1,4 +1,4 @@
-/** How a leader gives its group other members: thesis 4, one rule a test. What becomes of those that are out: raft-removed.test.ts. */
+/** Tests how a Raft leader changes the membership of its group (Raft thesis, chapter 4), one rule per test. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { nextConfiguration } from '../../node/raft/membership.js';
@@ -22,26 +22,26 @@ const simpleConfiguration = (voters: NodeId[], learners: NodeId[] = []): Configu
 });
 const configuration = (core: RaftHarness) => core.raft.view().configuration;
 
-/** These peers, and the leader's own disk, have all that it has. */
+/** Makes the leader's whole log durable on its own disk and acknowledged by `peers`. */
 function replicateTo(core: RaftHarness, ...peers: NodeId[]): RaftHarness {
   core.sync();
   for (const peer of peers) core.receive(peer, ack(core.raft.term, core.raft.log.last));
   return core;
 }
 
-/** These peers answer a heartbeat that is sent now. */
+/** Sends a heartbeat round, and delivers the replies of `peers`. */
 function exchangeHeartbeat(core: RaftHarness, ...peers: NodeId[]): RaftHarness {
   core.advance(1).beat(...peers);
   for (const peer of peers) core.replyToRound(peer);
   return core;
 }
 
-/** A leader of n1, n2 and n3 that is to have n4 for n3. n4 is a learner, and all know it. */
+/** Creates a leader of n1, n2 and n3 that is replacing n3 with n4. The entry that adds n4 as a learner is committed. */
 function leaderWithLearner(): RaftHarness {
   return replicateTo(settledLeader().link('n4').setTarget(['n1', 'n2', 'n4']), 'n2', 'n3');
 }
 
-/** The same when n4 is caught up: old and new voters decide together, and nobody but the leader has heard of it. */
+/** Creates a leader that is replacing n3 with n4, and has appended the joint configuration to its own log only. */
 function leaderInJointConsensus(): RaftHarness {
   return exchangeHeartbeat(replicateTo(leaderWithLearner(), 'n4'), 'n2', 'n3', 'n4');
 }
@@ -286,7 +286,7 @@ describe('steps from one Raft configuration to another', () => {
           if (next === null) break;
           expect(steps).to.be.lessThan(4);
           expect(next.voters).to.not.have.length(0);
-          // A majority of one and the same set is asked before and after.
+          // Consecutive configurations must both require a majority of the same voter set.
           const voterSets = [current.voters, current.outgoing].map(String);
           expect(
             [next.voters, next.outgoing].map(String).some((half) => half !== '' && voterSets.includes(half)),

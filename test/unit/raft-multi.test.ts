@@ -1,4 +1,4 @@
-/** Heartbeats of many groups at once: one message a peer, numbered rounds, and answers that count only where a group is followed. */
+/** Tests heartbeats shared by many Raft groups: one message per peer, numbered rounds, and per-group replies. */
 import { expect } from 'chai';
 import { RaftGroup } from '../../node/raft/group.js';
 import { MultiRaft } from '../../node/raft/multi.js';
@@ -16,7 +16,7 @@ const SETTINGS = {
   run_bytes_max: 10_000,
 };
 
-/** A node that leads all its groups, with peers that the test plays. */
+/** A node that leads all its Raft groups. The test supplies its peers' messages. */
 class LeaderNode {
   readonly multi = new MultiRaft('n1', SETTINGS);
   now = 0;
@@ -65,13 +65,13 @@ class LeaderNode {
         group.onWriteDurable(save.sequence, this.now);
   }
 
-  /** Lets time pass without a beat. */
+  /** Advances the clock and fires timers, without sending heartbeats. */
   advance(ms: number): void {
     this.now += ms;
     this.multi.tick(this.now);
   }
 
-  /** The end of a turn: what heartbeats it sends. */
+  /** Ends a loop iteration, and returns the heartbeats that the node sends. */
   beat(): { to: string; message: Heartbeat }[] {
     this.multi.sendHeartbeatsIfDue(this.now);
     return this.multi.takeMessages().map(({ to, message }) => ({ to, message: message as Heartbeat }));
@@ -228,7 +228,7 @@ describe('reply to a shared Raft heartbeat', () => {
       const sent = node.beat();
       expect(node.multi.nextTickAt, `round ${i}`).to.be.above(node.multi.nextHeartbeatAt);
       for (const { to, message } of sent) node.replyToRound(to, message.round);
-      // Timers ring a little late.
+      // Real timers fire slightly late.
       node.advance(node.multi.nextHeartbeatAt + 2 - node.now);
     }
   });
@@ -250,7 +250,7 @@ describe('reply to a shared Raft heartbeat', () => {
       node.group('a').requestReadIndex(iteration, node.multi.nextRound, node.now);
       sentRounds.push(node.beat()[0]?.message.round ?? 0);
       node.advance(0.5);
-      // It takes 500 turns until an answer is back.
+      // Each reply arrives 500 loop iterations after its round.
       if (iteration >= 500) node.replyToRound('n2', sentRounds[iteration - 500] ?? 0);
     }
     expect(node.group('a').isLeader).to.equal(true);

@@ -1,4 +1,4 @@
-/** Figure 2 of the Raft paper (extended version), its state and its two RPCs: a test for each rule, which quotes it and its section. */
+/** Tests the state and RPC rules in figure 2 of the extended Raft paper. Each title quotes its rule and section. */
 import { expect } from 'chai';
 import { InvariantError } from '../../node/raft/types.js';
 import {

@@ -1,4 +1,4 @@
-/** Figure 2 of the Raft paper (extended version), "Rules for Servers": a test for each rule, which quotes it and its section. */
+/** Tests the "Rules for Servers" in figure 2 of the extended Raft paper. Each title quotes its rule and section. */
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import { formatLogEntries } from './golden/print.js';
@@ -21,7 +21,7 @@ import {
 
 const ELECTION_MS = DEFAULT_RAFT_SETTINGS.election_ms;
 
-/** One that runs for term 1, or the next; nothing that it has sent is kept. */
+/** Creates a candidate for the next term (term 1 by default). Its sent messages are cleared. */
 function candidate(options: RaftHarnessOptions = {}): RaftHarness {
   const core = new RaftHarness(options).link('n2', 'n3').timeOut();
   const term = core.raft.term + 1;

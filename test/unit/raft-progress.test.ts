@@ -1,4 +1,4 @@
-/** What a leader knows of a follower. */
+/** Tests `FollowerProgress`, a Raft leader's replication state for one follower. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { FollowerProgress } from '../../node/raft/progress.js';

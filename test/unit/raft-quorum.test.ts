@@ -1,4 +1,4 @@
-/** Majorities, simple and joint. */
+/** Tests quorum calculations for simple and joint Raft configurations. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { allMembers, isQuorum, isVoter, quorumValue, tallyVotes } from '../../node/raft/quorum.js';

@@ -1,4 +1,6 @@
-/** Reads without the log (thesis 6.4): nothing is answered that could be stale, and nothing waits for an answer that cannot come. */
+/**
+ * Tests read-index reads (Raft thesis 6.4): a result is never stale, and no read waits for a reply that cannot arrive.
+ */
 import { expect } from 'chai';
 import { RaftCluster } from './raft-cluster.js';
 import {
@@ -93,7 +95,7 @@ describe('read index request on the Raft leader', () => {
     const core = settledLeader();
     core.beat('n2', 'n3');
     core.beat('n2', 'n3');
-    // It loses its office and wins it again before the answers come.
+    // The node loses and regains leadership before the replies arrive.
     core
       .receive('n2', voteRequest(2, 9, 9, { transfer: true }))
       .sync()
@@ -250,7 +252,7 @@ describe('read index requests in a simulated group of three', () => {
       const leaderId = cluster.leader();
       const [restarted = '', stopped = ''] = cluster.followers();
       cluster.crash(stopped);
-      // The read waits at the leader for an answer that dies with the follower.
+      // The follower crashes while its read is still pending on the leader.
       cluster.read(restarted);
       cluster.advance(1.5);
       cluster.crash(restarted);

@@ -1,4 +1,4 @@
-/** Replicas outside of the configuration: not in it yet, or not any more; and what a leader has to do with them. */
+/** Tests Raft replicas that are not yet or no longer in the configuration, and how a leader treats them. */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
 import { type EntryBatch, encodeEntryBatch } from '../../node/raft/run.js';
@@ -81,7 +81,7 @@ describe('Raft replica outside the configuration', () => {
 });
 
 describe('Raft member that is being removed', () => {
-  /** n1 leads and has just left n3 behind, which nobody else knows yet. */
+  /** Creates leader n1, which has appended a configuration without n3. No other node has that entry yet. */
   const leaderRemovingN3 = () => {
     const core = settledLeader().setTarget(['n1', 'n2']).advance(1);
     core.beat('n2', 'n3');
@@ -140,7 +140,7 @@ describe('Raft member that is being removed', () => {
     const outgoing = (id: string) => cluster.group(id).view().configuration.outgoing.length;
     cluster.setTarget({ voters: ['n1', 'n2', 'n3'], learners: [] });
     cluster.until(() => ids.every((id) => outgoing(id) > 0));
-    // What follows reaches no new voter.
+    // The final configuration reaches none of the new voters.
     cluster.block('n1', 'n2');
     cluster.block('n1', 'n3');
     cluster.until(() => outgoing('n1') === 0);
@@ -153,7 +153,10 @@ describe('Raft member that is being removed', () => {
 describe('Raft member that was removed while partitioned', () => {
   const ids = ['n1', 'n2', 'n3', 'n4'];
 
-  /** One of four was cut off, as a leader with entries of its own or not, and is no member any more when it is back. */
+  /**
+   * Isolates the leader or a follower of four nodes, removes it, and heals the partition. If `tail` >= 0, the others
+   * compact their logs.
+   */
   function removeIsolatedNode(
     wasLeader: boolean,
     tail = -1,
@@ -194,7 +197,7 @@ describe('Raft member that was removed while partitioned', () => {
     for (const tail of [-1, 0]) {
       const { cluster } = removeIsolatedNode(true, tail);
       cluster.until(() => {
-        // It may die with the snapshot that it gets.
+        // The simulation can crash a node after it installs a snapshot, so restart any stopped node.
         cluster.start();
         cluster.setTarget({ voters: ids, learners: [] });
         return cluster.members().length === 4 && cluster.hasConverged();

@@ -1,4 +1,4 @@
-/** Clusters of which one replica lost part of what it held: it is filled again, and nothing that was committed is lost. */
+/** Tests that a replica that lost data is resynced from its peers, and that no committed entry is lost. */
 import { expect } from 'chai';
 import { RaftCluster } from './raft-cluster.js';
 import { DATA_LOSS_KINDS } from './raft-disk.js';
@@ -27,7 +27,8 @@ describe('Raft group with a replica that lost data', () => {
       );
     });
 
-  // Of three, an entry on the leader and the damaged replica is on the leader alone; of five, on two.
+  // After the data loss, a committed entry remains only on the leader in a group of three, and on two nodes in a group
+  // of five.
   for (const size of [3, 5])
     it(`elects no leader that lacks an entry committed with the help of that replica (${size} nodes)`, () => {
       for (let seed = 1; seed <= 20; seed++) {

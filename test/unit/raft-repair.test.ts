@@ -1,4 +1,4 @@
-/** A replica whose disk lost part of what it held, or all: what it may do when, and what others make of it (node/raft/repair.ts). */
+/** Tests the repair of a Raft replica that lost data: what it may do in each phase, and how the leader treats it. */
 import { expect } from 'chai';
 import { InvariantError } from '../../node/raft/types.js';
 import {
@@ -19,7 +19,7 @@ import {
 const replicaWithDataLoss = (options: RaftHarnessOptions = {}) =>
   new RaftHarness({ repairing: true, ...options }).link('n2', 'n3');
 
-/** One that has been told term 5 and follows n2 in it; nothing of that is durable yet. */
+/** Creates a replica under repair that has entered term 5 and follows n2. The term is not yet durable. */
 function resyncingReplica(options: RaftHarnessOptions = {}): RaftHarness {
   const core = replicaWithDataLoss(options).repairTerm(5);
   core.heartbeat('n2', 5);
@@ -27,7 +27,7 @@ function resyncingReplica(options: RaftHarnessOptions = {}): RaftHarness {
   return core;
 }
 
-/** Answers what it asked for its target. */
+/** Replies to the read index request with which the replica determines its repair target. */
 function replyWithRepairTarget(core: RaftHarness, index: number, refused = false): RaftHarness {
   const { context, term } = core.takeOne('read_index', 'n2');
   return core.receive('n2', { kind: 'read_index_reply', group: GROUP, term, context, index, refused });
@@ -284,7 +284,7 @@ describe("completion of a Raft replica's repair", () => {
 });
 
 describe('Raft leader with a follower that lost acknowledged entries', () => {
-  /** Of term 1, with five entries that n2 and it hold; n2 has come back. */
+  /** Creates a leader of term 1 with five entries that n2 has acknowledged. Node n2 has just reconnected. */
   function leaderWithStaleMatch(): RaftHarness {
     const core = settledLeader();
     core.propose('a', 'b', 'c', 'd');

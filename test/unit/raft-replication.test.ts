@@ -1,4 +1,4 @@
-/** The leader: what it sends, what it counts, and how it finds where a follower's log agrees. Sections are those of the Raft paper. */
+/** Tests log replication on a Raft leader: appends, commit counting and finding a follower's match index. */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
 import { decodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
@@ -185,7 +185,7 @@ describe('replication to a Raft follower with a divergent log', () => {
     return at;
   };
 
-  // Figure 7 of the paper, the logs (a) to (f), and an empty one.
+  // The logs (a) to (f) from figure 7 of the Raft paper, and an empty log.
   const logs: [string, number[]][] = [
     ['a', [1, 1, 1, 4, 4, 5, 5, 6, 6]],
     ['b', [1, 1, 1, 4]],

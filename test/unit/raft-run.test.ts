@@ -1,4 +1,4 @@
-/** Runs: the bytes that logs and appends share. */
+/** Tests the encoding of entry batches, the bytes that the Raft log and appends share. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {

@@ -1,8 +1,8 @@
 /**
- * Everything at once, from many seeds: messages lost, doubled, late and out of order, links that close, one-way silence, nodes that
- * stand still, slow and hanging disks, crashes that take what was not synced, logs given back below checkpoints, snapshots in their place,
- * disks that lose what was synced, and members that come and go. After every event the promises of Raft must hold; healed, the cluster must
- * work again, and be what it was to become.
+ * Randomized Raft test. Each seed mixes lost, duplicated, delayed and reordered messages, closed links, one-way
+ * partitions, paused nodes, slow and hanging disks, crashes that lose unsynced data, compaction, snapshots, loss of
+ * synced data, and membership changes. Raft's safety properties must hold after every event. After healing, the cluster
+ * must work again and reach its target membership.
  */
 import { expect } from 'chai';
 import { CONFIGURATION_ENTRY, type Members } from '../../node/raft/types.js';
@@ -19,7 +19,7 @@ interface Coverage {
   reads: number;
   snapshots: number;
   repairs: number;
-  /** Configurations committed. */
+  /** Number of committed configuration entries. */
   changes: number;
 }
 
@@ -28,16 +28,16 @@ const FIVE = [...THREE, 'n4', 'n5'];
 const SIX = [...FIVE, 'n6'];
 
 function runSeed(seed: number): Coverage {
-  // Half of the seeds send entries one by one and strike most new leaders: what figure 8 is made of.
+  // Half of the seeds send one entry at a time and disrupt most new leaders, to provoke figure 8 of the Raft paper.
   const targetsFigure8 = seed % 2 === 0;
-  // Of some groups the members are exchanged all the time.
+  // Two in seven seeds change the membership continually.
   const changesMembers = seed % 7 < 2;
   const initialVoters = seed % 5 === 0 ? FIVE : THREE;
   const cluster = new RaftCluster({
     seed,
     ids: changesMembers ? SIX : initialVoters,
     configuration: { voters: initialVoters, outgoing: [], learners: [] },
-    // Small enough that logs are read back from disk, runs are cut, and windows are full.
+    // The limits are small enough to force disk reads, split entry batches and fill the in-flight window.
     settings: {
       election_ms: 60,
       heartbeat_ms: 10,
@@ -53,7 +53,7 @@ function runSeed(seed: number): Coverage {
   const latency_ms = cluster.pick(2) === 0 ? 1 : 1 + cluster.pick(25);
   const pace = [4, 12, 40, 100][cluster.pick(4)] ?? 40;
   const coverage: Coverage = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
-  // A third of the seeds keep their whole log; the others give it back soon, or keep some for the absent.
+  // A third of the seeds never compact. The others compact the whole log, or keep six entries for lagging followers.
   const tail = [-1, 0, 6][seed % 3] ?? 0;
   const randomNode = () => cluster.ids[cluster.pick(cluster.ids.length)] ?? 'n1';
   const propose = (id: string) => {
@@ -87,7 +87,7 @@ function runSeed(seed: number): Coverage {
     for (const id of cluster.ids) if (cluster.pick(4) === 0) cluster.resume(id);
   }
   cluster.heal();
-  // Whoever dies with a snapshot or a repair just written down is started again.
+  // The simulation can crash a node directly after a snapshot or a repair, so restart any stopped node.
   const hasConverged = () => cluster.start().hasConverged();
   cluster.until(hasConverged, 5000);
   const acceptsProposal = () =>
@@ -112,7 +112,8 @@ function runSeed(seed: number): Coverage {
   return coverage;
 }
 
-// Most stay, one stays, or any.
+// Picks a random target membership that prefers to keep all but one, only one, or a random number of the current
+// members.
 function randomMembership(cluster: RaftCluster): Members {
   const present = shuffled(cluster, cluster.members());
   const absent = shuffled(
@@ -134,7 +135,7 @@ function isConfiguration(entry: string): boolean {
   return Buffer.from(entry.slice(entry.indexOf(':') + 1), 'base64')[0] === CONFIGURATION_ENTRY;
 }
 
-// Checkpoints that take their time, and disks of the dead that lose what they held.
+// Randomly starts slow checkpoints on running nodes, and destroys data on stopped nodes.
 function compactAndLoseData(cluster: RaftCluster, tail: number): void {
   for (const id of cluster.up) if (cluster.pick(6) === 0) cluster.checkpoint(id, tail, 1 + cluster.pick(20));
   for (const id of cluster.ids) if (!cluster.isUp(id) && cluster.pick(12) === 0) loseRandomData(cluster, id);
@@ -151,7 +152,8 @@ function loseRandomData(cluster: RaftCluster, id: string): void {
   );
 }
 
-// What repair is about: a bare majority commits, one of it loses its disk and comes back, and the leader is gone before that one is filled.
+// The scenario that repair exists for: a bare majority commits, one of its members loses its disk and restarts, and the
+// leader fails before that member is resynced.
 function loseDataAfterCommit(cluster: RaftCluster, leader: string, propose: (id: string) => void): void {
   const { voters } = cluster.group(leader).view().configuration;
   const others = cluster.up.filter((id) => id !== leader && voters.includes(id));
@@ -173,7 +175,7 @@ function loseDataAfterCommit(cluster: RaftCluster, leader: string, propose: (id:
   cluster.advance(cluster.pick(300));
 }
 
-// The moments that matter: a leader just elected is cut off, hears what it may still be told, and dies or not.
+// Partitions a newly elected leader, proposes entries to it, and crashes it half of the time.
 function disruptNewLeader(cluster: RaftCluster, leader: string, propose: (id: string) => void): void {
   if (cluster.pick(2) === 0) cluster.isolate(leader);
   else for (const id of cluster.ids) if (cluster.pick(3) > 0) cluster.block(leader, id);

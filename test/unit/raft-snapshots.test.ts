@@ -1,4 +1,4 @@
-/** Snapshots for followers that need entries which their leader has given up (thesis 5). */
+/** Tests snapshots for followers that need entries which the leader has compacted (Raft thesis, chapter 5). */
 import { expect } from 'chai';
 import { InvariantError } from '../../node/raft/types.js';
 import { RaftCluster } from './raft-cluster.js';
@@ -272,7 +272,7 @@ describe('Raft follower that receives a snapshot', () => {
   it('does not mark new entries as durable when a write of the discarded log completes (ABA)', () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
     core.receive('n2', append(3, 2, 1, [entryBatch(2, 3, ['c', 'd', 'e', 'f'])])).startSave();
-    // A new leader knows an entry 4 of term 3, and what was verified in the last term is no longer so.
+    // The new leader has entry 4 of term 3, and the entries verified in the previous term no longer count.
     core.heartbeat('n3', 4);
     core.startSave();
     expect(core.install(4, 3)).to.equal(true);

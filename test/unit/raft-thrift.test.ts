@@ -1,4 +1,7 @@
-/** A leader that is asked again and again sends each entry at once only to the voters that it needs for a majority. */
+/**
+ * Tests thrifty replication: a busy leader sends each entry immediately only to the voters that it needs for a
+ * majority.
+ */
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import {
@@ -15,7 +18,7 @@ import {
 const { thrift_ms, append_bytes_max } = DEFAULT_RAFT_SETTINGS;
 const STEP_MS = 1;
 
-/** Takes the appends that have left: the last entry of each, by member. */
+/** Removes the sent appends, and returns the last index of each, grouped by recipient. */
 function takeAppends(core: RaftHarness): Record<string, number[]> {
   const lastIndexes: Record<string, number[]> = {};
   for (const { to, message } of core.sent.splice(0))
@@ -23,7 +26,10 @@ function takeAppends(core: RaftHarness): Record<string, number[]> {
   return lastIndexes;
 }
 
-/** One proposal, saved by the leader and by all who are sent it. `took`: how long members take, ms. Returns who was sent something. */
+/**
+ * Proposes one entry, and makes it durable on the leader and all recipients after their `latency_ms`. Returns the
+ * recipients.
+ */
 function replicateOne(core: RaftHarness, latency_ms: Readonly<Record<string, number>> = {}): string[] {
   core.propose('x');
   core.startSave();
@@ -38,7 +44,7 @@ function replicateOne(core: RaftHarness, latency_ms: Readonly<Record<string, num
   return Object.keys(lastIndexes);
 }
 
-/** A leader whose next proposal is the first one that somebody may be spared. */
+/** Creates a leader that has handled just enough proposals to start deferring replication with the next one. */
 function busyLeader(options: RaftHarnessOptions = {}, latency_ms: Readonly<Record<string, number>> = {}): RaftHarness {
   const core = settledLeader(options);
   const others = (options.members?.length ?? 3) - 1;
@@ -67,7 +73,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
     expect(core.raft.commit).to.equal(index - 1);
     expect(takeAppends(core.advance(thrift_ms))).to.deep.equal({ n3: [index] });
     expect(core.receive('n3', ack(core.raft.term, index)).raft.commit).to.equal(index);
-    // The one that hangs is not counted on again.
+    // The leader no longer relies on the follower that hangs.
     for (let i = 0; i < 20; i++) {
       const next = core.propose('y') as number;
       expect(takeAppends(core.sync())['n3']).to.deep.equal([next]);
@@ -152,7 +158,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
 
 describe('Raft follower that gets a pre-vote request from a node with a shorter log', () => {
   const { election_ms } = DEFAULT_RAFT_SETTINGS;
-  /** How long it waits from then on until it stands itself, ms. */
+  /** Delivers the pre-vote request, and returns the time until the follower itself campaigns, in ms. */
   const campaignDelay = (core: RaftHarness) =>
     core.receive('n3', voteRequest(core.raft.term + 1, 1, 1, { pre: true })).raft.deadline() - core.now;
 

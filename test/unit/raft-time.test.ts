@@ -1,9 +1,9 @@
-/** Cluster time: it may run late, never early, and never goes back. */
+/** Tests cluster time, which can lag behind real time but never runs ahead of it or decreases in the log. */
 import { expect } from 'chai';
 import { RaftCluster } from './raft-cluster.js';
 import { append, entryBatch, follower, GROUP, grantVote, RaftHarness, settledLeader } from './raft-harness.js';
 
-/** Becomes leader with its first grants, without anything else happening. */
+/** Makes `core` the leader by granting its pre-vote and vote from n2. */
 function elect(core: RaftHarness): RaftHarness {
   core
     .link('n2', 'n3')

@@ -4,7 +4,7 @@ import { RateLimiter } from '../../node/services/queues/rates.js';
 import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
 
-/** The limiter of one queue, and the times of the deliveries that it allowed. */
+/** The rate limiter of one queue, with the times of the deliveries that it allowed. */
 class LimiterFixture {
   readonly rates = new RateLimiter(new Tables());
   readonly times: number[] = [];
@@ -20,7 +20,10 @@ class LimiterFixture {
     this.rates.set('q', rate, this.time, this.#rules);
   }
 
-  /** Takes all that is allowed for `ms`. The worker asks again `pause_ms` after each delivery, and then waits. */
+  /**
+   * Takes every allowed delivery for `ms`, and returns their number. The simulated worker polls again `pause_ms` after
+   * each delivery, and then waits.
+   */
   drain(ms: number, pause_ms = 1): number {
     const [before, end] = [this.times.length, this.time + ms];
     while (this.time < end) {
@@ -37,7 +40,7 @@ class LimiterFixture {
     return this.times.length - before;
   }
 
-  /** The most deliveries in a second that ends at or after the delivery with index `from`. */
+  /** Returns the most deliveries in any one-second window that ends at or after the delivery with index `from`. */
   peak(from = 0): number {
     let [first, peak] = [0, 0];
     for (const [last, time] of this.times.entries()) {
@@ -53,7 +56,7 @@ describe('queue rate limit', () => {
     it(`never exceeds ${rate} per sliding second, and nearly sustains that rate`, () => {
       for (const pause_ms of [1, 7, 80]) {
         const limiter = new LimiterFixture(rate);
-        // Each `rate` deliveries take the window and at most one slot and one round trip of the worker.
+        // Every `rate` deliveries take one window, plus at most one slot and one round trip of the worker.
         expect(limiter.drain(5 * (1056 + pause_ms), pause_ms)).to.be.at.least(5 * rate);
         for (const idle_ms of [130, 990, 5000]) {
           limiter.time += idle_ms;

@@ -1,4 +1,6 @@
-/** Reads of clients at a node: answered once they are confirmed, and told truly why when they are not. */
+/**
+ * Tests client reads on a node: each is served once its read index is confirmed, or fails with an accurate error code.
+ */
 import { expect } from 'chai';
 import { WorkBudget } from '../../node/requests/work-budget.js';
 import type { ErrorCode } from '../../protocol/errors.js';
@@ -20,7 +22,10 @@ describe('client reads on a node', () => {
     correlation = 0;
   });
 
-  /** Asks a node for the size of the queue, or in `c` for the members; nothing happens yet. */
+  /**
+   * Submits a read of a queue's size, or of the member list in group `c`, without running the node. Returns its
+   * correlation ID.
+   */
   function submitRead(id = 'n1', options: { group?: string; deadline_ms?: number } = {}): number {
     const { group = 's0', deadline_ms = 5000 } = options;
     const operation = group === 'c' ? 'member.list' : 'queue.size';

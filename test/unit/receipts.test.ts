@@ -1,11 +1,11 @@
-/** What Tab offers where a receipt is asked for. */
+/** Tests which message receipts the TUI offers for Tab completion. */
 import { expect } from 'chai';
 import { complete } from '../../tui/grammar/complete.js';
 import { findUnsettledReceipts } from '../../tui/session/receipts.js';
 import type { OutputEntry } from '../../tui/session/state.js';
 import { okReply } from '../terminal/screen-world.js';
 
-/** The output after these commands, each with what it answered. */
+/** Builds the TUI's output entries from commands and their results. */
 const output = (...commands: [command: string, result: unknown][]) =>
   commands.map(
     ([line, result], id): OutputEntry => ({ form: 'done', id, line, reply: okReply(line, result), weight: 0 }),

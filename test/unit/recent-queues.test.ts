@@ -1,4 +1,4 @@
-/** Which queues a node tells people of: those that had something to do last. */
+/** Tests the list of recently active queues that a node reports for display. */
 import { expect } from 'chai';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';

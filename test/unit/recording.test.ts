@@ -1,4 +1,4 @@
-/** What the screen was told, and what it showed: found again at any moment, in memory and in a file. */
+/** Tests that a recording reproduces the TUI's state at any moment, from memory and from a file. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { expect } from 'chai';
@@ -10,7 +10,10 @@ import { pickRecordedState, type ScreenState } from '../../tui/session/state.js'
 import { downEvent, groupState, leaderState, okReply, statusEvent } from '../terminal/screen-world.js';
 import { type HeadlessScreen, healthyScreen } from './watched-screen.js';
 
-/** Half a minute in which n1 is killed, n2 takes over, and a person looks something up. */
+/**
+ * Records 25 seconds in which n1 is killed, n2 becomes leader and the user reads a key. Returns the screen state at
+ * each step.
+ */
 function recordFailover(): { screen: HeadlessScreen; displayed: Map<number, ScreenState> } {
   const screen = healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
   const displayed = new Map<number, ScreenState>();

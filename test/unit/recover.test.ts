@@ -1,4 +1,4 @@
-/** How `recover` chooses a replica, and how it replays entries that throw. */
+/** Tests how `concord-node recover` chooses a surviving replica, and how it replays entries that throw. */
 import { expect } from 'chai';
 import { encodeEntryBatch } from '../../node/raft/run.js';
 import { isCurrentReplica, rankReplicas } from '../../node/recover/recovery.js';
@@ -43,7 +43,9 @@ describe('recover: replay of a surviving log', () => {
     GroupMachine.prototype.applyEntry = applyEntry;
   });
 
-  /** Replays 20 entries that each open a session. Those for which `throws` is true throw after their effect. */
+  /**
+   * Replays 20 entries that each open a session. An entry for which `throws` returns true throws after taking effect.
+   */
   function replaySessionOpens(throws: (index: number) => boolean) {
     GroupMachine.prototype.applyEntry = function (entry, at) {
       const applied = applyEntry.call(this, entry, at);

@@ -1,11 +1,14 @@
-/** Whom a node names as members of the cluster. */
+/** Tests which cluster members a node reports to clients. */
 import { expect } from 'chai';
 import type { Groups } from '../../node/groups/groups.js';
 import type { Network } from '../../node/network/network.js';
 import { Redirects } from '../../node/requests/redirects.js';
 
 describe('member list that a node reports to clients', () => {
-  /** Its log has a map as of entry 20, with n1; n1 was removed by entry 30, and it has written down who is left. */
+  /**
+   * Returns what a node reports at the `applied` index. The cluster map includes n1 as of entry 20 and removes it at
+   * entry 30, and the node has persisted the remaining members.
+   */
   function reportedAt(applied: number): { ids: string[]; map: unknown } {
     const old = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '' }));
     const clusterMap =

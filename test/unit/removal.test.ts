@@ -1,4 +1,6 @@
-/** A removal that cannot finish fails with the reason, and one that makes progress continues. */
+/**
+ * Tests that the `remove` command fails with the reason if it cannot finish, and keeps waiting while it makes progress.
+ */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
@@ -18,10 +20,10 @@ interface RemovalScenario {
   readonly size?: number;
   readonly down?: readonly string[];
   readonly full?: string;
-  /** The state of s0 on its leader, n1. */
+  /** Returns the state of shard s0 on its leader, n1. */
   readonly shard?: () => Partial<GroupState>;
   readonly isRemoved?: () => boolean;
-  /** n3 has the only replica of s0. */
+  /** If true, n3 has the only replica of shard s0. */
   readonly isSoleReplica?: boolean;
 }
 

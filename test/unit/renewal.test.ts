@@ -1,4 +1,7 @@
-/** The certificate that nodes share is renewed step by step: at no moment does one of them show what another does not trust. */
+/**
+ * Tests the stepwise rotation of the nodes' shared certificate: no node ever presents a certificate that another
+ * rejects.
+ */
 import { expect } from 'chai';
 import { extractCertificates, type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { applyRenewalStep, findNewestCertificate, isStepApplied, RENEWAL_STEPS } from '../../protocol/tls/renewal.js';
@@ -8,7 +11,7 @@ import { TestCertificateAuthority } from '../authority.js';
 const old = createSelfSigned('concord');
 const next = createSelfSigned('concord');
 
-/** Whether each of these nodes trusts what each shows. */
+/** True if every node trusts the certificate that each node presents. */
 function trustEachOther(nodes: readonly PemFiles[]): boolean {
   const presented = nodes.map((files) => extractCertificates(parseCredentials(files).chain)[0]?.fingerprint256);
   return nodes.every(({ ca }) => {

@@ -1,4 +1,7 @@
-/** A restart: what was committed is applied again from disk, a bounded part of it read at a time. */
+/**
+ * Tests log replay after a restart: committed entries are reapplied from disk, with a bounded number of reads in
+ * flight.
+ */
 import { expect } from 'chai';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../../node/groups/group-core.js';
 import { Groups } from '../../node/groups/groups.js';
@@ -8,10 +11,10 @@ import { seededRandom } from '../simulation/time.js';
 import { GroupsFixture } from './groups-world.js';
 
 const SESSIONS = 300;
-/** Entries of a shard that has little to apply. */
+/** Number of entries in the shard with the short log. */
 const SHORT_LOG_ENTRIES = 60;
 
-/** The log of a node that opened sessions one by one: a run for each. */
+/** Returns the log of a node that opened `SESSIONS` sessions, with one entry batch per session. */
 function recordedRuns(): { place: Buffer; run: RecoveredEntryBatch }[] {
   const fixture = new GroupsFixture(['n1']);
   fixture.makeLeader('n1', 'c');
@@ -30,7 +33,7 @@ function recordedRuns(): { place: Buffer; run: RecoveredEntryBatch }[] {
 describe('log replay after a restart', () => {
   const runs = recordedRuns();
   let now: number;
-  /** Each look at the clock takes a millisecond. */
+  /** If true, each reading of the clock advances it by 1 ms. */
   let isSlow: boolean;
   let reads: { place: Buffer; done: (bytes: Buffer) => void }[];
   let groups: Groups;
@@ -47,7 +50,7 @@ describe('log replay after a restart', () => {
         shards: 2,
         settings: DEFAULT_RAFT_SETTINGS,
         random: seededRandom(1),
-        // To a shard these entries are commands that it does not know, and has to apply all the same.
+        // For a shard these entries are unknown commands, which it must still apply.
         recoveredLog: new Map(
           [
             { id: 's0', runs: found },
@@ -72,7 +75,7 @@ describe('log replay after a restart', () => {
     );
   });
 
-  /** Becomes leader of `c`, or of a shard, whose log is committed with that. */
+  /** Makes a replica (default: that of group `c`) the leader, which commits its log. */
   function becomeLeader({ raft } = groups.coordination): void {
     for (; !raft.isEstablishedLeader; now += 10) {
       groups.multiRaft.tick(now);
@@ -83,7 +86,10 @@ describe('log replay after a restart', () => {
     }
   }
 
-  /** Turns that apply what there is; between them all that was asked of the disk comes, in the given order. */
+  /**
+   * Applies the whole log of group `c`, completing each round of disk reads in the given `order`. Returns the number of
+   * reads in each round.
+   */
   function replay(order: (all: typeof reads) => typeof reads): { inFlight: number[] } {
     const inFlight: number[] = [];
     while (groups.coordination.applied < groups.coordination.raft.commit) {

@@ -1,4 +1,4 @@
-/** Regression tests for state that was in no row, and for rows that could not be read back. */
+/** Regression tests for replica divergence: state that was not stored in any row, and rows that could not be loaded. */
 import { expect } from 'chai';
 import {
   encodeCommandEntry,
@@ -20,7 +20,7 @@ import { TestReplica } from '../differential/replica.js';
 const BODY = Buffer.from([1]);
 const { MAX_SAFE_INTEGER } = Number;
 
-/** One replica, and the numbering of its entries and lanes. */
+/** One replica, with automatic log indexes and command sequence numbers. */
 class ReplicaDriver {
   time = 1000;
   version: number;
@@ -40,7 +40,8 @@ class ReplicaDriver {
     return this.#replica.machine.deadline();
   }
 
-  // Bypasses `Replica.apply`, which hides the clock that the rate limiter uses before the switch.
+  // Calls the state machine directly, because the wrapper's `apply` hides the clock that the rate limiter uses under
+  // the v3 rules.
   apply(entry: Buffer): ApplyResult {
     return this.#replica.machine.applyEntry(entry, {
       index: ++this.#index,
@@ -50,7 +51,7 @@ class ReplicaDriver {
     });
   }
 
-  /** Returns the decoded result, or the outcome if it is not a result. */
+  /** Runs a command. Returns the decoded result, or the raw outcome if the command did not succeed. */
   run<N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'a'): unknown {
     const lane = session === 0 ? 0 : (this.#lanes.get(session) ?? 0) + 1;
     this.#lanes.set(session, lane);
@@ -86,7 +87,10 @@ function resultOf(outcome: Outcome | undefined): unknown {
 }
 
 describe('rate limiter across restarts', () => {
-  /** The number of messages that a waiting worker gets when another worker's session ends a second after the last command. */
+  /**
+   * Returns how many messages a waiting worker gets when another worker's session ends one second after the last
+   * command.
+   */
   function deliveredAfterSessionEnd(version: number, isRestarted: boolean): number {
     const shard = new ReplicaDriver(version);
     shard.run(1, 'queue.set', [10, null, null, null, null]);
@@ -166,7 +170,7 @@ describe('error message that quotes a long argument', () => {
 describe('index of deduplication IDs', () => {
   it('finds the older of two messages with the same ID, even after the index has grown', () => {
     const index = new HashIndex();
-    // The second value wraps around to the first place, and is moved first when the index grows.
+    // The second value wraps around to the first slot, and is therefore moved first when the index grows.
     for (const id of [1, 2]) index.add(31, id);
     for (let id = 3; id < 13; id++) index.add(id, id);
     expect(index.find(31, () => true)).to.equal(1);

@@ -1,4 +1,6 @@
-/** Words for tests of the groups' state machines: a replica fed entry by entry, as a client writes and a leader proposes them. */
+/**
+ * Helpers for state machine tests: a replica that applies one entry at a time, encoded as clients and leaders would.
+ */
 import fc from 'fast-check';
 
 import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../node/services/entry.js';
@@ -8,7 +10,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 
-/** What a test may say about a command besides its name and argument. */
+/** Optional envelope fields of a test command. */
 export interface EnvelopeOptions {
   readonly confirmed?: number;
   readonly name?: string;
@@ -16,12 +18,11 @@ export interface EnvelopeOptions {
   readonly group?: string;
 }
 
-/** The argument of an operation, encoded. */
+/** Encodes the argument of an operation. The operation name only selects the argument's type. */
 export function encodeArgument<N extends OperationName>(_name: N, argument: ArgumentOf<N>): Buffer {
   return encode(argument);
 }
 
-/** The envelope of a command. */
 export function commandEnvelope<N extends OperationName>(
   group: string,
   session: number,
@@ -44,7 +45,7 @@ export function commandEnvelope<N extends OperationName>(
   });
 }
 
-/** An outcome as one looks at it: the value of a result, the code of a refusal, 'PENDING'; undefined when there is none. */
+/** Returns the decoded value of a result, the code of an error, 'PENDING', or undefined if there is no outcome. */
 export function responseOf(outcome: Outcome | undefined): unknown {
   switch (outcome?.form) {
     case 'result':
@@ -58,12 +59,11 @@ export function responseOf(outcome: Outcome | undefined): unknown {
   }
 }
 
-/** The bytes of a small value. */
 export function encodedValue(value: unknown): Buffer {
   return encode(value);
 }
 
-/** Any value that a client can send. */
+/** Generates any value that a client can send. */
 export const anyValue: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
   value: fc.oneof(
     { maxDepth: 3 },
@@ -78,7 +78,7 @@ export const anyValue: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
   ),
 })).value;
 
-/** A machine with the index and the cluster time that it has come to. */
+/** A state machine with its last applied index and cluster time. */
 export class TestReplica {
   readonly machine: GroupMachine;
   index = 0;
@@ -93,7 +93,7 @@ export class TestReplica {
     return this.machine.applyEntry(entry, { index: this.index, term: 1, time: this.time });
   }
 
-  /** Applies a command as a leader proposes it that has just seen the session alive. */
+  /** Applies a command, encoded as a leader would after confirming that the session is alive. */
   run<N extends OperationName>(
     session: number,
     lane: number,
@@ -108,7 +108,7 @@ export class TestReplica {
     );
   }
 
-  /** Applies a command and gives its answer. */
+  /** Applies a command and returns its decoded response. */
   execute<N extends OperationName>(
     session: number,
     lane: number,
@@ -119,13 +119,13 @@ export class TestReplica {
     return responseOf(this.run(session, lane, name, argument, options).outcome);
   }
 
-  /** Lets cluster time pass, then applies a tick. */
+  /** Advances cluster time by `ms`, and applies a tick entry. */
   advance(ms: number): ApplyResult {
     this.time += ms;
     return this.apply(encodeTickEntry());
   }
 
-  /** The answer to a read. */
+  /** Runs a read-only operation and returns its decoded response. */
   query<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): unknown {
     return responseOf(this.machine.read(OPERATIONS[name].number, encodeArgument(name, argument), target));
   }

@@ -1,4 +1,4 @@
-/** Replicas: the same entries, well formed or not, bring all of them to the same state. */
+/** Tests that the same entries, valid or malformed, bring all replicas to the same state. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeSweepEntry } from '../../node/services/entry.js';
@@ -31,7 +31,8 @@ describe('determinism of replicas', () => {
             let tables = new Tables();
             let restarted = machineOf(group, tables);
             let time = 0;
-            // In `c`, the sessions that the entries are about are opened first: their ids are the indexes of these entries.
+            // In group `c`, the sessions that the entries refer to are opened first. A session's ID is the index of its
+            // entry.
             const opened = [1, 2, 3, 4, 5].map((): [Buffer, number] => [openEntry('cli-1', 10_000), 0]);
             [...opened, ...list].forEach(([entry, ms], i) => {
               if (i === restartAt) {

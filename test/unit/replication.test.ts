@@ -1,4 +1,4 @@
-/** The replication factor and zones: in the settings, on the cluster map, in the cache, and as the CLI reports them. */
+/** Tests the replication factor and zones: in the settings, the cluster map, the cache and the CLI's reports. */
 import { expect } from 'chai';
 import { BackupReplication } from '../../node/cache/keeping.js';
 import { readConfig } from '../../node/config.js';
@@ -102,11 +102,11 @@ describe("choice of a cache's backup replica with zones", () => {
 
 describe('failure tolerance reported by `status`', () => {
   interface ToleranceScenario {
-    /** The voters of the only shard. */
+    /** The voters of the only shard, separated by spaces. */
     readonly shard: string;
     readonly c?: string;
     readonly replicas?: number;
-    /** A letter for each of five nodes; `-` is no zone. */
+    /** The zones of the five nodes, one character each. `-` means no zone. */
     readonly zones?: string;
     readonly down?: string;
   }

@@ -1,10 +1,13 @@
-/** A table with the rows of a plain one and another history: what depends on history shows. */
+/**
+ * A test table with the same rows as a normal table but a different history, to expose code that depends on that
+ * history.
+ */
 import { StoredTable } from '../../node/services/stored-table.js';
 import type { TableFactory } from '../../node/services/tables.js';
 
 /**
- * A table that is made anew, its rows put in backwards, every few changes: as replicas built from snapshots differ in history. It is
- * to be looked at, and cannot be cut.
+ * Creates a table that rebuilds itself in reverse row order after every fifth put, because replicas restored from
+ * snapshots also differ in history. It does not support checkpoints.
  */
 export const rebuildingTable: TableFactory = (key, row) => {
   let inner = new StoredTable(key, row);

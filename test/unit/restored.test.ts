@@ -1,6 +1,6 @@
 /**
- * A machine that is put together from rows goes on as the one did that they were told of: at any moment, from a cut that was told in
- * slices while entries went on being applied, over all services.
+ * Tests that a state machine restored from a checkpoint behaves like the original, for all services. Checkpoints start
+ * at random points, and are written in slices while entries continue to be applied.
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
@@ -24,30 +24,30 @@ import { mapEntries, mapSteps } from './map-entries.js';
 import { commandEnvelope, responseOf } from './replica.js';
 import { loadRows, StrictTables } from './strict-tables.js';
 
-/** An entry, and the time that passes before it, ms. */
+/** Log entries, each with the time that passes before it, in ms. */
 type TimedEntries = readonly (readonly [Buffer, number])[];
 
 type GroupName = 'c' | 's0';
 
-/** How a machine looks from outside. */
+/** The externally observable state of a state machine. */
 interface ObservedState {
   readonly fingerprint: string;
   readonly deadline: number;
   readonly holdings: ResourceUsage;
-  /** What it answers to all kinds of reads, and its fencing floor in `c`. */
+  /** The responses to a fixed set of reads, and in group `c` also the fencing token low-water mark. */
   readonly responses: readonly unknown[];
 }
 
-/** What was flushed: the rows, and how the machine looked when they were cut. */
+/** A flushed checkpoint: its rows, and the observable state when it was started. */
 interface FlushedCheckpoint {
   readonly rows: ReadonlyMap<string, string>;
-  /** Entries that were applied. */
+  /** Number of entries applied before the checkpoint. */
   readonly count: number;
   readonly time: number;
   readonly observedState: ObservedState;
 }
 
-/** One thing that is done between two entries. */
+/** An action between two entries: start a checkpoint, write a slice of it, or restart. */
 type CheckpointAction = { readonly do: 'cut' | 'restart' } | { readonly do: 'tell'; readonly bytes_max: number };
 
 const action: fc.Arbitrary<CheckpointAction> = fc.oneof(
@@ -60,13 +60,13 @@ const action: fc.Arbitrary<CheckpointAction> = fc.oneof(
 );
 const anyActions = fc.array(fc.tuple(fc.nat(120), action), { maxLength: 90, size: 'max' });
 
-/** A node's replica: applies entries, is cut now and then, and begins anew from its state store and the log behind it. */
+/** A replica that applies entries, writes checkpoints, and restarts from its last checkpoint and the log after it. */
 class CheckpointedReplica {
   tables = new StrictTables();
   machine: GroupMachine;
   #locks: LockService | undefined;
   readonly group: GroupName;
-  /** The log, and what each entry brought about. */
+  /** Every log entry, with the result of applying it. */
   readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];
   time = 0;
   #cut:
@@ -110,7 +110,10 @@ class CheckpointedReplica {
     }
   }
 
-  /** Begins anew: it comes to where it was, and every entry brings about what it did. */
+  /**
+   * Restores the last checkpoint and replays the log. Asserts that each entry's result and the final state are
+   * unchanged.
+   */
   restart(): void {
     const before = this.#observedState();
     const { rows, count, time, observedState } = this.#flushed;
@@ -164,7 +167,7 @@ class CheckpointedReplica {
   }
 }
 
-/** An index that no entry has. */
+/** An index above that of any log entry. */
 const INDEX_BEYOND_LOG = 2 ** 50;
 
 const NAMES = ['a', 'b', 'c'];
@@ -196,7 +199,10 @@ function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>,
   );
 }
 
-/** Entries of a shard: sessions that enqueue, take, wait, give up, confirm; sweeps; fences. Numbers in order, but for a void. */
+/**
+ * Generates shard entries: enqueues, dequeues, cancellations, confirmations, session sweeps and fences. Sequence
+ * numbers are consecutive, except in cancellations.
+ */
 const shardEntries: fc.Arbitrary<TimedEntries> = (() => {
   const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
     argument.map((value) => ({ name: name as OperationName, value: value as unknown }));

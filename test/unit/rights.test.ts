@@ -1,4 +1,4 @@
-/** Who may do what: a table of rights, requests and names. Each cell is a test. */
+/** Tests authorization with a matrix of permissions and requests. Each cell is a test. */
 import { expect } from 'chai';
 import { checkLogin, checkPermissions } from '../../node/requests/access.js';
 import { requiredAccessOf } from '../../node/requests/needs.js';
@@ -14,7 +14,7 @@ import { packPermissions } from '../../protocol/services/users.js';
 
 const SECRET = hashSecret('a secret');
 
-/** What somebody with these rights is answered; undefined when he may. */
+/** Returns the error code that a user with `permissions` gets for `message`, or undefined if the request is allowed. */
 function errorCodeFor(permissions: string, message: Message): string | undefined {
   const { machine, sessions, users } = createCoordinationMachine();
   const rights =
@@ -64,7 +64,7 @@ const admin = (word: string, argument: unknown = {}): Message => ({
 const HASH = Buffer.alloc(32);
 const enqueueCommand = command('queue.enqueue', [Buffer.from('1')], { about: 'jobs-1' });
 
-/** By what is asked, who may: in the order of USERS. */
+/** The columns of `REQUEST_MATRIX`, in order. In each row of the matrix, `x` means allowed and `.` means forbidden. */
 const PERMISSION_SETS = [
   'write queue=jobs*',
   'read queue=jobs*',

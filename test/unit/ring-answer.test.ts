@@ -1,4 +1,4 @@
-/** What a node says to `ring`: who has how much of the shards, and why a queue lives where it does. */
+/** Tests a node's response to `ring`: each member's share of the shards, and the reason for a queue's placement. */
 import { expect } from 'chai';
 import { buildRingReport } from '../../node/observe/ring.js';
 import { shardGroupName, shardOf } from '../../protocol/shards.js';

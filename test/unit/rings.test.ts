@@ -1,4 +1,4 @@
-/** Rings in place of maps that are filled and emptied all the time: the requests on a link, and who waits for which entry. */
+/** Tests the ring buffers that replace high-churn maps: a link's pending requests, and the waiters by log index. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { IndexQueue } from '../../node/replicas/in-order.js';
@@ -84,7 +84,7 @@ describe('queue of values ordered by log index', () => {
         let taken = 0;
         for (const { add, take } of operations) {
           for (let i = 0; i < add; i++) {
-            // Not every index has somebody who waits.
+            // Skip some indexes, because not every log entry has a waiter.
             added += 1 + (added % 2);
             values.add(added, -added);
             model.push([added, -added]);

@@ -1,10 +1,10 @@
-/** What a further failure would stop is told in one short phrase, with two groups as with many. */
+/** Tests the short summary of which Raft groups one more node failure would stop, for both few and many groups. */
 import { expect } from 'chai';
 import { describeGroups, describeRisk } from '../../tui/session/risk.js';
 
 const shards = (...numbers: number[]) => numbers.map((number) => `s${number}`);
 
-/** Groups that stop with each of these nodes. */
+/** Returns Raft groups that lose their quorum if any of the `critical` nodes fails. */
 function groupsAtRisk(critical: readonly string[], ...ids: string[]): { id: string; critical: readonly string[] }[] {
   return ids.map((id) => ({ id, critical }));
 }

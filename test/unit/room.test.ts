@@ -1,4 +1,4 @@
-/** Room for more, as seen by whoever has to write. */
+/** Tests the check for whether this process can still write to a directory. */
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

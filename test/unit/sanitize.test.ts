@@ -1,4 +1,4 @@
-/** Nothing from outside acts on the terminal, and everything has a known width. */
+/** Tests that untrusted text cannot control the terminal, and that all text has a known display width. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { initialScreenState } from '../../tui/session/state.js';
@@ -10,7 +10,7 @@ import { fitRow, rowWidth, span } from '../../tui/view/row.js';
 
 const ESC = '\u001b';
 
-/** What `run` comes to, and how many letters it has had cut into graphemes on the way, which is slow. */
+/** Returns the result of `run` and the number of characters that it passed to the slow grapheme segmenter. */
 function countSegmentedChars<T>(run: () => T): { readonly chars: number; readonly result: T } {
   const { prototype } = Intl.Segmenter;
   const { segment } = prototype;

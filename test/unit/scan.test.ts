@@ -1,4 +1,4 @@
-/** The guard: what it lets through decodes, and what would harm the decoder never reaches it. */
+/** Tests MessagePack validation: accepted input always decodes, and harmful input never reaches the decoder. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import msgpack from 'msgpack-lite';
@@ -20,7 +20,7 @@ function validationResult(input: Buffer): string {
   return 'accepted';
 }
 
-/** Nested arrays, each of which claims as many items as there are bytes left: each would be allocated. */
+/** Builds nested arrays that each claim as many items as there are bytes left. A decoder would allocate them all. */
 function allocationBomb(length: number): Buffer {
   const input = Buffer.alloc(length, 0xc0);
   for (let offset = 0; offset + 5 <= length; offset += 5) {

@@ -1,4 +1,6 @@
-/** Schedules under the rules of release 0.3.0: late runs, corrected clocks, and leaders that lack a time zone. */
+/**
+ * Tests schedules under the rules of release 0.3.0: late runs, clock corrections, and leaders that lack a time zone.
+ */
 import { expect } from 'chai';
 import { CronPlanner } from '../../node/leader/planner.js';
 import { findCronProblem } from '../../node/requests/cron-check.js';
@@ -15,7 +17,7 @@ const DAY = 24 * HOUR;
 const MIDNIGHT = Date.parse('2027-01-05T00:00:00Z');
 const NIGHTLY = '0 3 * * *';
 
-/** A shard and its leader, whose clocks show `start` ms after MIDNIGHT. */
+/** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT`. */
 function createLedShard(start: number, version = 4) {
   const { replica, ask } = createQueueShard({}, true);
   const { machine } = replica;

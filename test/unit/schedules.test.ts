@@ -1,4 +1,4 @@
-/** Schedules: one for each name, by a span or by a calendar, also through stops of the cluster. */
+/** Tests named interval and cron schedules, including across cluster downtime. */
 import { expect } from 'chai';
 import { CronPlanner } from '../../node/leader/planner.js';
 import { decodeEntry, encodePlanEntry, type PlannedRun } from '../../node/services/entry.js';
@@ -16,7 +16,7 @@ const HOUR = 3_600_000;
 const QUEUE_ADDRESS = { group: 's0', name: 'jobs' };
 
 describe('queue scheduling', () => {
-  /** The queue `jobs`, and a leader whose clocks show `wall`. */
+  /** Creates the queue `jobs` and a leader whose wall clock starts at `wall`. */
   function createScheduledQueue(wall = Date.parse('2026-03-28T12:00:00Z')) {
     const jobs = createQueueShard();
     const clock = { wall };
@@ -52,19 +52,19 @@ describe('queue scheduling', () => {
         plan();
       },
       all: () => listSchedules(connection, QUEUE_ADDRESS, undefined),
-      /** Time passes, for the clocks too. */
+      /** Advances both cluster time and the wall clock. */
       pass(ms: number) {
         clock.wall += ms;
         jobs.replica.advance(ms);
         plan();
       },
-      /** The cluster stands still. */
+      /** Simulates cluster downtime: the wall clock advances, but cluster time does not. */
       halt(ms: number) {
         clock.wall += ms;
         jobs.stop(ms);
         plan();
       },
-      /** Takes all that was produced. */
+      /** Dequeues all produced messages and returns their bodies. */
       bodies() {
         const bodies: unknown[] = [];
         for (;;) {

@@ -1,4 +1,4 @@
-/** A user without `read all` lists exactly the names that their permissions cover. */
+/** Tests that a user without `read all` lists exactly the names that their permissions cover. */
 import { expect } from 'chai';
 import { matchesGlob } from '../../node/services/glob.js';
 import { ListingScope } from '../../node/services/scope.js';
@@ -12,7 +12,7 @@ import { SimulatedCluster } from '../simulation/cluster.js';
 import { seededRandom } from '../simulation/time.js';
 import { makeLeader } from '../simulation/words.js';
 
-/** Lists sorted `names` through a scope, and counts the rows that it reads. */
+/** Lists the sorted `names` through a scope, and counts the rows that the scope reads. */
 function scan(names: readonly string[], patterns: readonly string[], prefix = '', after?: string) {
   let visited = 0;
   function* from(start: string) {
@@ -68,7 +68,7 @@ describe('listings by a restricted user', () => {
     return await cluster.result(cluster.client(user, {}, { user, secret: () => Buffer.from(secret), trust: null }));
   }
 
-  /** Reads one row at a time, so that every cursor is used. */
+  /** Lists all names one row at a time, so that every cursor position is used. */
   async function listNames(operation: OperationName, groups: readonly string[], options: OperationOptions) {
     const names: string[] = [];
     for (const group of groups) {

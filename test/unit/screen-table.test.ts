@@ -1,4 +1,4 @@
-/** Tables on the screen: what goes first where not all of them fits. */
+/** Tests how a TUI table shrinks when it is wider than the screen. */
 import { expect } from 'chai';
 import { createTheme } from '../../tui/view/look.js';
 import { tableRows } from '../../tui/view/table.js';

@@ -1,4 +1,4 @@
-/** The programs start in the ways that the manual describes. */
+/** Tests that the executables start in the ways that the manual describes. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,7 @@
-/** Secrets stay out of recordings, history files and errors. Backups and recordings are private and replace no unrelated file. */
+/**
+ * Tests that secrets stay out of recordings, history files and errors, and that backups and recordings are private
+ * files that replace no unrelated file.
+ */
 import {
   chmodSync,
   mkdtempSync,
@@ -32,7 +35,7 @@ const KEY = 'q3Vx-9LkTz_0bWn7HcYe2AuJr5MdPo8sGi1fKv4XyB6';
 const SECRET = `ann@concord/${KEY}`;
 const KEY_PREFIX = KEY.slice(0, 12);
 
-/** The file of a recording with one command and its result. */
+/** Returns the bytes of a recording that contains one command and its result. */
 function recordCommand(line: string, result: unknown): Buffer {
   const told: RecordedAction[] = [
     { kind: 'output', change: { do: 'queued', id: 1, line } },

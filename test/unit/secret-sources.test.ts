@@ -1,4 +1,4 @@
-/** Reading secrets: encodings, error messages, functions that fail, and files. */
+/** Tests reading secrets from strings, bytes, functions and files, including the error messages. */
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

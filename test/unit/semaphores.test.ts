@@ -1,4 +1,4 @@
-/** Semaphores: permits in the order in which they are asked for, never more of them than there are. */
+/** Tests that a semaphore grants permits in FIFO order and never exceeds its limit. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
@@ -181,7 +181,7 @@ describe('semaphore service', () => {
             number,
           ];
           const held = holders.reduce((sum, [, , , count]) => sum + (count ?? 0), 0);
-          // What is out when the size is lowered may stay out.
+          // Permits that are held when the limit is lowered can stay held.
           held_max = Math.max(limit, Math.min(held_max, held));
           expect(held).to.be.at.most(held_max);
           expect(free).to.equal(Math.max(0, limit - held));

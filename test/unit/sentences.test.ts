@@ -1,4 +1,4 @@
-/** Answers as sentences: what a person is told of a command that went well. */
+/** Tests the human-readable message that the TUI shows after a successful command. */
 import { expect } from 'chai';
 import { summarizeReply } from '../../tui/session/sentences.js';
 import { okReply } from '../terminal/screen-world.js';
@@ -17,7 +17,7 @@ describe('success message of a command', () => {
     ],
     ['acquire deploy', lock, 'you hold deploy exclusively until `release deploy` or exit'],
     ['try deploy --hold 1m', lock, 'you hold deploy exclusively for 1m 00s, or until `release deploy`'],
-    // What is told to type can be typed, whatever the name is.
+    // A suggested command quotes the name if necessary, so that it can be typed as shown.
     ['acquire "a lock"', lock, 'you hold a lock exclusively until `release "a lock"` or exit'],
     [
       'queue "a queue" pause',

@@ -1,4 +1,4 @@
-/** What `sessions` tells of each session, by nodes of a simulated cluster. */
+/** Tests the response to the `sessions` admin request on a simulated cluster. */
 import { expect } from 'chai';
 import type { SessionRow } from '../../node/observe/state.js';
 import { SimulatedCluster } from '../simulation/cluster.js';

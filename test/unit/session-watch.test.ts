@@ -1,4 +1,7 @@
-/** The TTLs of sessions: never over too early, kept alive only by a leader that is sure of itself, and over in the end. */
+/**
+ * Tests session TTLs: a session never expires early, always expires eventually, and is renewed only by a confirmed
+ * leader.
+ */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeCommandEntry } from '../../node/services/entry.js';
@@ -7,7 +10,7 @@ import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 
 const TTL_MS = 10_000;
-/** Cluster time may run late by this much, and ends are looked for in intervals. */
+/** Tolerance for expiry times: cluster time can lag, and the leader checks for expiry only periodically. */
 const SLACK_MS = 300;
 
 describe('session expiry on the leader', () => {
@@ -26,14 +29,14 @@ describe('session expiry on the leader', () => {
 
   const isAlive = (session: number, id = 'n1') => fixture.node(id).sessions.isOpen(session);
 
-  /** Asks a node to keep a session alive; what it answers is in `client.said` under the number returned. */
+  /** Sends a keepalive to a node, and returns the correlation ID under which `client` records the response. */
   function sendKeepalive(session: number, id = 'n1'): number {
     fixture.reads(id).keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });
     fixture.runUntilIdle();
     return correlation;
   }
 
-  /** Keeps a session alive, successfully. */
+  /** Sends a keepalive and asserts that it succeeds. */
   function keepAlive(session: number, id = 'n1'): void {
     const requestId = sendKeepalive(session, id);
     fixture.runUntil(() => client.outcomes[requestId] !== undefined);
@@ -127,7 +130,7 @@ describe('session expiry on the leader', () => {
   });
 
   it('measures the TTL in cluster time, so a paused cluster expires no sessions', () => {
-    // Alone a node goes on leading when it wakes up.
+    // A single node remains the leader when it resumes.
     startCluster(['n1']);
     const session = fixture.openSession('n1', 1000);
     for (let i = 0; i < 3; i++) {
@@ -181,7 +184,7 @@ describe('session expiry on the leader', () => {
   it("does not acknowledge a keepalive before the first entry of the leader's term is committed", () => {
     const session = fixture.openSession('n1', TTL_MS);
     const { raft } = fixture.replica('n2', 'c');
-    // From its election on nothing becomes durable anywhere.
+    // Once n2 is elected, no write becomes durable on any node.
     fixture.onIteration = () => {
       if (raft.isLeader) for (const id of ['n1', 'n2', 'n3']) fixture.stalled.add(`${id}/c`);
     };
@@ -223,7 +226,7 @@ describe('session expiry on the leader', () => {
     startCluster(['n1', 'n2', 'n3'], 0);
     const session = fixture.openSession('n1', TTL_MS);
     fixture.advance(TTL_MS - SLACK_MS);
-    // One entry is under way, and no second one is taken.
+    // With one uncommitted entry in flight, the leader rejects further proposals.
     for (const id of ['n2', 'n3']) fixture.stalled.add(`${id}/c`);
     fixture.openSession('n1', TTL_MS);
     fixture.advance(2 * SLACK_MS);

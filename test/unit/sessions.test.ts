@@ -1,4 +1,4 @@
-/** Sessions: opened and ended by entries, the same on every replica; what one had in group `c` goes with it. */
+/** Tests how log entries open and end sessions, and that a session's state in the coordination group ends with it. */
 import { expect } from 'chai';
 import {
   encodeCommandEntry,

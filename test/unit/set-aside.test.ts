@@ -1,4 +1,7 @@
-/** Setting a damaged folder aside: it is kept whole under a name of its own, and a new one can begin, whenever the power goes. */
+/**
+ * Tests that quarantining a corrupt directory keeps it intact under a new name and allows a fresh start, even after a
+ * power failure.
+ */
 import { expect } from 'chai';
 import { quarantineDirectory } from '../../node/storage/folder.js';
 import type { FileError } from '../../node/world/world.js';
@@ -13,7 +16,7 @@ describe('quarantine of a corrupt log directory', () => {
     fixture.disk.flip(fixture.path(1), 8 * 600);
   });
 
-  /** What setting aside came to. */
+  /** Quarantines the log directory and returns the outcome. */
   const quarantine = (): { error: FileError | null; path: string | null } => {
     const outcome: { error: FileError | null; path: string | null } = { error: null, path: null };
     quarantineDirectory(fixture.files, LOG_DIRECTORY, (error, path) => Object.assign(outcome, { error, path }));

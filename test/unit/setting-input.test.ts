@@ -1,4 +1,6 @@
-/** Settings as operators write them: relative paths, env files, units, and values pasted from Concord's own output. */
+/**
+ * Tests settings as operators write them: relative paths, env files, units, and values pasted from Concord's output.
+ */
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -33,7 +35,7 @@ describe('settings input', () => {
     rmSync(root, { recursive: true });
   });
 
-  /** The values of `lines` are written to the file as they are. */
+  /** Writes the values of `lines` unquoted into a settings file, and reads the resulting settings. */
   function readSettings(lines: object, variables = {}, flags: string[] = [], addresses: string[] = []) {
     const text = Object.entries({ version: 1, ...BASE_SETTINGS, ...lines }).map(
       ([name, value]) => `${name}: ${value}\n`,
@@ -163,7 +165,7 @@ describe('settings input', () => {
   describe('values suggested in messages', () => {
     const extractBounds = (message: string) =>
       [...message.matchAll(/(\d\w*) to (\d\w*)/g)].flatMap((pair) => pair.slice(1));
-    /** Settings that depend on each other, at the values that allow the whole range of the other. */
+    /** Values of interdependent settings that allow the full range of the other setting. */
     const widest = { heartbeat_ms: 5, election_ms: 60_000, segment_bytes: 65_536, log_budget: 2 ** 40 };
 
     it('accepts the printed range bounds and default of every numeric setting', () => {

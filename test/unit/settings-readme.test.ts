@@ -1,4 +1,4 @@
-/** node/docs/settings.md and the example file match protocol/settings.ts. UPDATE=1 regenerates both. */
+/** Tests that node/docs/settings.md and the example file match the settings registry. UPDATE=1 regenerates both. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -12,7 +12,7 @@ import { projectRoot } from '../mutations/source.js';
 import { readGeneratedPage, replaceSection } from './page.js';
 
 const EXAMPLE_PATH = 'configs/node.example.yaml';
-/** Of a node whose settings without a default are these. */
+/** The settings that are active in the example file, for the first node of a cluster. */
 const EXAMPLE_VALUES: Readonly<Record<string, string>> = {
   id: 'n1',
   listen: '10.0.0.11:7101',
@@ -68,7 +68,7 @@ function renderExample(): string {
       typeof value === 'number' ? formatQuantity(value, unitOf(name)) : String(value);
     const range = min === undefined ? '' : ` Range: ${formatRange(name, setting)}.`;
     const value = EXAMPLE_VALUES[name] ?? formatValue(defaultValue);
-    // What stands behind a # is as it would be without it.
+    // A commented-out setting shows its default, so uncommenting it changes nothing.
     return [
       ...heading,
       `# ${capitalize(meaning)}.${range}`,

@@ -1,4 +1,4 @@
-/** What `concord-node setup` writes for the machine and for the person who calls it. */
+/** Tests the files that `concord-node setup` writes for the machine and for the operator. */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

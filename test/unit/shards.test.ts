@@ -1,10 +1,10 @@
-/** The shard of a name: the same for every client, whatever its language, and for ever. */
+/** Tests the mapping from names to shards, which must be identical in every client language and every release. */
 import { expect } from 'chai';
 import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/shards.js';
 
 describe('mapping of names to shards', () => {
   it('uses the standard CRC-32 of the name or its hash tag', () => {
-    // From Python's zlib.crc32(hashed.encode()), and that modulo 32, 64 and 7.
+    // Expected values are Python's `zlib.crc32(hashed.encode())`, and that hash modulo 32, 64 and 7.
     const known: [name: string, hashed: string, hash: number, of32: number, of64: number, of7: number][] = [
       ['jobs', 'jobs', 0xa8936dc5, 5, 5, 3],
       ['queue-1', 'queue-1', 0xbe47631e, 30, 30, 2],

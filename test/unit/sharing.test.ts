@@ -1,8 +1,8 @@
-/** How the users of a node share it. */
+/** Tests how a node schedules requests fairly among its users. */
 import { expect } from 'chai';
 import { FairScheduler, UserShare } from '../../node/network/sharing.js';
 
-/** Most requests that one of several users has under way. */
+/** Maximum requests in flight for one user while other users are active. */
 const IN_FLIGHT_MAX = 64;
 
 describe('fair scheduling of requests among users', () => {

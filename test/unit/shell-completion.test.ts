@@ -1,4 +1,4 @@
-/** `concord completion`: bash itself completes lines with what it prints. */
+/** Tests `concord completion` by running the generated script in bash. */
 import { execFileSync } from 'node:child_process';
 import { expect } from 'chai';
 import { Command } from 'commander';
@@ -13,7 +13,7 @@ describe('shell completion script', () => {
     program.addCommand(new PassthroughCommand(commandName, `${commandName}!`, () => ''));
   program.addCommand(createDrillCommand());
 
-  /** What bash makes of these words, the last of them being typed. */
+  /** Returns bash's completions for the last of these arguments. */
   function complete(...args: string[]): string[] {
     const typed = args.map((arg) => `'${arg}'`).join(' ');
     const line = `COMP_WORDS=(concord ${typed}); COMP_CWORD=${args.length}; _concord; echo "\${COMPREPLY[@]}"`;
@@ -31,7 +31,7 @@ describe('shell completion script', () => {
   it('completes global options and skips their values', () => {
     expect(complete('--conn')).to.deep.equal(['--connect']);
     expect(complete('enqueue', '--conn')).to.deep.equal(['--connect']);
-    // So bash takes `--connect a:1,b:2 queue jobs pa` apart.
+    // This is how bash splits `--connect a:1,b:2 queue jobs pa`.
     expect(complete('--connect', 'a', ':', '1,b', ':', '2', 'queue', 'jobs', 'pa')).to.deep.equal(['pause']);
   });
 

@@ -1,4 +1,6 @@
-/** The command line of `concord`: options before and after a word, and words that reach the grammar as they were given. */
+/**
+ * Tests the `concord` command line: options before and after a command, and arguments that reach the parser unchanged.
+ */
 import { expect } from 'chai';
 import { CommanderError } from 'commander';
 import { parseCommand } from '../../tui/grammar/index.js';
@@ -12,10 +14,10 @@ interface Invocation {
   readonly options: GlobalOptions;
 }
 
-/** What was said about words that were wrong. */
+/** Accumulated error output about invalid arguments. */
 let errorOutput = '';
 
-/** What the words of a shell come to. */
+/** Runs the CLI with stub actions, and returns the one action that the arguments select. */
 async function concord(...args: string[]): Promise<Invocation> {
   const invocations: Invocation[] = [];
   const stubAction =
@@ -238,12 +240,11 @@ describe('concord command line', () => {
       ['with-lock', 'build', '--mode', 'y', '--', 'make'],
       ['with-lock', 'build', '--wait', '5', '--', 'make'],
       ['with-lock', 'build', '--note', 'x'.repeat(256), '--', 'make'],
-      // Whoever means one node must not stop all of them.
+      // A user who names one node must not stop all nodes by accident.
       ['down', 'n1'],
       ['up', 'n1'],
       ['dashboard', 'n1'],
       ['bench', 'idle', 'n1'],
-      // Whoever means one node must not stop all of them.
       ['down', 'n1'],
       ['up', 'n1'],
       ['dashboard', 'n1'],

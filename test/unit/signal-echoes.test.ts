@@ -1,4 +1,4 @@
-/** Several signals that are one wish, and two wishes. */
+/** Tests that duplicate signals in quick succession count as one interrupt, and that later signals count separately. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
@@ -25,7 +25,7 @@ describe('interrupt signal handler', () => {
   });
 
   it('counts one interrupt if the event loop is blocked between two duplicate signals', async () => {
-    // What a timer starts does not see what has come meanwhile: the event loop has to look for it first.
+    // Continue from a timer, so that the event loop must poll again before it sees the second signal.
     const firstSignal = new Promise((resolve) => process.once('SIGTERM', () => setTimeout(resolve, 0)));
     process.kill(process.pid, 'SIGTERM');
     await firstSignal;

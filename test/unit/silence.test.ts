@@ -1,4 +1,4 @@
-/** Clients that have logged in and say nothing any more. */
+/** Tests the idle timeout of authenticated client connections. */
 import { expect } from 'chai';
 import { ClientRegistry } from '../../node/network/clients.js';
 import { IdleTimeout } from '../../node/network/silence.js';
@@ -8,7 +8,7 @@ import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
 
 describe('idle timeout of client connections', () => {
-  /** Whether such a client is still there after so many minutes, one of which it may speak in. */
+  /** Whether an idle client is still connected after `minutes`. The client pings once, in minute `pingMinute`. */
   function isStillConnected(minutes: number, login: boolean, pingMinute = -1): boolean {
     const loopback = new Loopback();
     const clients = new ClientRegistry(loopback.scheduler);

@@ -1,4 +1,4 @@
-/** The simulated state store: it keeps the promises of every state store, and loses only what the real one may lose. */
+/** Tests that the simulated state store meets the state store contract, and loses only what the real store can lose. */
 import { expect } from 'chai';
 import type { StateStore } from '../../node/world/state-store.js';
 import type { Callback } from '../../node/world/world.js';
@@ -54,7 +54,7 @@ describe('simulated state store', () => {
   const put = (value: string) => runToCompletion<void>(begin(value));
   const visibleValues = () =>
     [store.get(1, Buffer.from('a')), store.allMetadata().get('g')].map((bytes) => bytes?.toString().trim());
-  /** Lets a commit go on until it is written and not flushed. */
+  /** Runs a commit until it is written but not yet flushed. */
   const write = (value: string) => {
     faults.slow({ operation: 'sync', path: '/base', ms: 500 });
     begin(value)(() => {});

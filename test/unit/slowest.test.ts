@@ -1,4 +1,4 @@
-/** The slowest commands of the last hour, and what they waited for. */
+/** Tests the list of the last hour's slowest commands, and the breakdown of what each waited for. */
 import { expect } from 'chai';
 import { SLOWEST_MAX, SlowestItems } from '../../node/counts/slowest.js';
 import type { EntryTimes } from '../../node/raft/view.js';
@@ -7,7 +7,7 @@ import { OPERATIONS } from '../../protocol/operations.js';
 
 const MINUTE = 60_000;
 
-/** Offers a command that took so long, as a replica does. */
+/** Offers a command with a duration of `ms` to the list, as a replica does. */
 function offer(slowest: SlowestItems<number>, ms: number, now: number): boolean {
   const isWanted = slowest.isSlowEnough(ms, now);
   if (isWanted) slowest.add(ms, ms, now);
@@ -40,7 +40,7 @@ describe('list of the slowest commands in the last hour', () => {
 });
 
 describe('latency breakdown of a slow command', () => {
-  /** n2 made the majority, 200 ms after the entry had left for it. */
+  /** n2 completed the quorum 200 ms after the entry was sent to it. */
   const times: EntryTimes = {
     appended: 1001,
     saved: 1003,

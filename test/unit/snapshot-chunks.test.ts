@@ -1,4 +1,4 @@
-/** Rows on their way to another member: cut into messages, put together again. */
+/** Tests splitting a snapshot's rows into chunks for another member, and reassembling them. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { RowAssembler, SnapshotChunker } from '../../node/snapshots/chunks.js';
@@ -7,7 +7,7 @@ import type { RowReader, StoredRow } from '../../node/world/state-store.js';
 
 const CHUNK_BYTES = 128 << 10;
 
-/** Gives rows as a state store does: up to the one that reaches the bytes asked for. */
+/** Returns a reader that, like a state store, yields rows until they reach the requested number of bytes. */
 function createReader(rows: readonly StoredRow[]): RowReader & { closed: number } {
   let position = 0;
   return {
@@ -27,7 +27,7 @@ function createReader(rows: readonly StoredRow[]): RowReader & { closed: number 
   };
 }
 
-/** What comes out at the other end. */
+/** Splits the rows into chunks and reassembles them, as the sender and the receiver do. */
 function roundTrip(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: number[]; complete: boolean } {
   const chunks = new SnapshotChunker(createReader(rows));
   const joiner = new RowAssembler();

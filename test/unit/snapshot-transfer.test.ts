@@ -1,4 +1,4 @@
-/** A snapshot on its way between two nodes whose messages get lost, come twice, and overtake each other. */
+/** Tests a snapshot transfer between two nodes whose messages are lost, duplicated and reordered. */
 import { expect } from 'chai';
 
 import { ROWS_VERSION } from '../../node/services/part.js';
@@ -9,12 +9,12 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 
 const ROW_BYTES = 100_000;
 const ROWS = 5;
-/** Longer than anybody may be silent who is asked again and again, ms. */
+/** Longer than the sender waits for an unresponsive receiver before the transfer fails. */
 const PAST_TIMEOUT_MS = 40_000;
-/** Longer than anybody may be silent who is not asked, ms. */
+/** Longer than the sender waits before it probes an unresponsive receiver. */
 const PAST_PROBE_MS = 5000;
 
-/** A state store with some rows, which remembers into which spaces were written and which were dropped. */
+/** A state store with a few rows that records which key spaces were written and dropped. */
 class FakeStore {
   readonly written: number[] = [];
   readonly dropped: number[] = [];
@@ -47,7 +47,7 @@ describe('snapshot transfer', () => {
   let receiverStore: FakeStore;
   let sender: SnapshotSender;
   let receiver: SnapshotReceiver;
-  /** What was sent and has not been delivered. */
+  /** Messages that were sent but not yet delivered. */
   let toReceiver: Message[];
   let toSender: Message[];
 
@@ -94,7 +94,7 @@ describe('snapshot transfer', () => {
     });
   });
 
-  /** Delivers what waits, but for what `lost` names, until nothing is left; then time passes and the sender looks again. */
+  /** Runs 100 rounds that each deliver the pending messages not matched by `lost`, advance time and run the sender. */
   function exchangeMessages(lost: (message: Message) => boolean = () => false): void {
     for (let i = 0; i < 100; i++) {
       for (const message of toReceiver.splice(0)) {

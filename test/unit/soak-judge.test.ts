@@ -1,10 +1,10 @@
-/** The judge of the soak on real processes: what clients may believe of locks, and which stories show that a promise was broken. */
+/** Tests the soak test's checker: what clients can assume about locks, and which histories violate a guarantee. */
 import { expect } from 'chai';
 import type { JournalRecord, ObservationRecord, RequestRecord, ResponseRecord } from '../soak/journal.js';
 import { checkLockHistory, formatExcerpt } from '../soak/judge.js';
 import { mergeJournals } from '../soak/story.js';
 
-/** A line short of what does not matter here. */
+/** Builds a journal line for a lock request, with defaults for the fields that do not matter here. */
 const request = (
   op: number,
   at: number,
@@ -24,7 +24,7 @@ const observation = (at: number, owner: string, mode: ObservationRecord['mode'] 
 const violations = (...lines: readonly JournalRecord[]) =>
   checkLockHistory(mergeJournals([lines])).map(({ guarantee }) => guarantee);
 
-/** Holds it alone from 2 to 10 ms. */
+/** Client `a` holds the lock exclusively from 2 to 10 ms. */
 const FIRST_HOLD = [request(1, 1, 'a', 'acquire'), response(1, 2, [5]), observation(3, 'a'), observation(10, 'a')];
 
 describe('lock checker of the soak test', () => {

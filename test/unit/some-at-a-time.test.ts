@@ -1,4 +1,4 @@
-/** Work that waits for others, some of it at a time. */
+/** Tests running asynchronous tasks with a concurrency limit. */
 import { expect } from 'chai';
 import { forEachLimited } from '../../node/world/done.js';
 

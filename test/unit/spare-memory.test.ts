@@ -1,10 +1,10 @@
-/** The memory of one checkpoint serves the next, and is not kept beyond that. */
+/** Tests that the buffers of one checkpoint are reused for the next checkpoint, and then freed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { RowBufferPool } from '../../node/storage/spare-memory.js';
 
 const createBuffers = (count: number, bytes = 1 << 20) => Array.from({ length: count }, () => new ArrayBuffer(bytes));
-/** Memory that was freed has no length any more. */
+/** Counts the buffers that are not freed. A freed buffer has length 0. */
 const countAllocated = (buffers: readonly ArrayBuffer[]) => buffers.filter(({ byteLength }) => byteLength > 0).length;
 
 describe('pool of reusable checkpoint buffers', () => {
@@ -32,7 +32,7 @@ describe('pool of reusable checkpoint buffers', () => {
     const buffers = createBuffers(2);
     new RowBufferPool(1).recycle(buffers);
     expect(countAllocated(buffers)).to.equal(2);
-    // Timers ring in the order of their times.
+    // Timers fire in deadline order, so the pool's 1 ms timer fires first.
     await sleep(5);
     expect(countAllocated(buffers)).to.equal(0);
   });

@@ -1,9 +1,11 @@
-/** How a group stands is what would become of it: by trying every failure, with voters that are under repair among them. */
+/** Tests a Raft group's quorum health against every single failure, including groups with voters under repair. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { computeQuorumHealth, type VoterStatus } from '../../tui/session/standing.js';
 
-/** Voters of a group: `n1 n2* n3-`: n2 is under repair, n3 is not there; `n4°`: under repair, and follows nobody yet. */
+/**
+ * Parses a list of voters: `n2*` is under repair, `n3-` is down, and `n4°` is under repair and follows no leader yet.
+ */
 function parseVoters(text: string): VoterStatus[] {
   return text.split(' ').map((token) => ({
     id: token.slice(0, 2),
@@ -48,7 +50,7 @@ describe('quorum health of a Raft group', () => {
     fc.assert(
       fc.property(fc.array(voter, { minLength: 1, maxLength: 7 }), fc.nat(6), (generated, nth) => {
         const all = generated.map((one, i) => ({ ...one, id: `n${i}` }));
-        // A leader is there and has its vote.
+        // The leader must be up and able to vote.
         const leader = all.find(({ alive, repairing }, i) => alive && !repairing && i >= nth)?.id ?? '';
         const health = computeQuorumHealth(all, leader);
         for (const { id, alive } of all) {

@@ -1,4 +1,4 @@
-/** What a node answers to clients that come before it has what it needs. */
+/** Tests how a node responds to clients before it has loaded its state and caught up. */
 import { expect } from 'chai';
 import type { ClientConnection } from '../../node/network/clients.js';
 import { type RequestHandlers, serveRequest } from '../../node/requests/requests.js';
@@ -23,7 +23,7 @@ describe('a node that has just started', () => {
     spread: true,
   };
 
-  /** What it answers to a request for files. */
+  /** Returns the node's response to a chunk request. */
   function respondTo(message: typeof READ | typeof WRITE, notReadyError: ConcordError | null): unknown {
     const client = Object.assign(new RecordingClient(), { login: null, beginRequest() {}, tryStart: () => true });
     const files = { serve: () => client.respond({ kind: 'answer', correlation: 1, value: 'served' }) };
@@ -38,7 +38,7 @@ describe('a node that has just started', () => {
   it('rejects chunk requests until it has caught up, so that clients try another node', () => {
     const catchingUp = new ConcordError('NO_LEADER', 'n1 is catching up');
     expect([respondTo(READ, catchingUp), respondTo(READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
-    // After NO_LEADER a client would bring the chunk to the same node again.
+    // After NO_LEADER, a client would send the chunk to the same node again.
     expect([respondTo(WRITE, catchingUp), respondTo(WRITE, null)]).to.deep.equal(['TOO_FEW_COPIES', 'served']);
   });
 

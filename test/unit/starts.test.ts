@@ -1,4 +1,4 @@
-/** By the names of its starts a node tells an older copy of its data folder from the newest one. */
+/** Tests how a node uses its boot IDs to distinguish an outdated copy of its data directory from the newest copy. */
 import { expect } from 'chai';
 import {
   BOOT_IDS_MAX,
@@ -11,7 +11,7 @@ import { seededRandom } from '../simulation/time.js';
 
 const random = seededRandom(1);
 
-/** The starts that a folder knows after `count` more of them. */
+/** Returns the boot IDs in a data directory after `count` more starts. */
 function afterStarts(count: number, bootIds: readonly string[] = []): readonly string[] {
   return count === 0 ? bootIds : afterStarts(count - 1, withNewBootId(bootIds, random));
 }

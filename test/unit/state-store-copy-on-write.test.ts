@@ -1,4 +1,6 @@
-/** The real state store on a copy-on-write file system, where overwriting its root page or lock file needs space. */
+/**
+ * Tests the real state store on a copy-on-write file system, where overwriting its root page or lock file needs space.
+ */
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -28,7 +30,7 @@ function failRootWrites(directory: string): void {
   expect(found, 'descriptors for the root page').to.have.lengthOf(1);
   const target = Number(found[0]);
   fs.closeSync(target);
-  // The kernel hands out the lowest free number first.
+  // The kernel assigns the lowest free descriptor number first.
   const opened = [fs.openSync('/dev/full', 'w')];
   while ((opened.at(-1) ?? 0) < target) opened.push(fs.openSync('/dev/full', 'w'));
   expect(opened.pop()).to.equal(target);

@@ -1,4 +1,4 @@
-/** The state store on a real disk: it keeps the promises of every state store, and says what is wrong with what it finds. */
+/** Tests that the state store on a real disk meets the state store contract, and reports corrupt or unusable files. */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,7 +22,7 @@ after(() => {
   for (const directory of directories) rmSync(directory, { recursive: true, force: true });
 });
 
-/** A folder that is not there yet, in one that goes when the tests are over. */
+/** Returns a path that does not exist yet, inside a temporary directory that is removed after the tests. */
 function newDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'concord-base-'));
   directories.push(directory);
@@ -31,12 +31,12 @@ function newDirectory(): string {
 
 const realStores = createLmdbStores(realFileSystem);
 
-/** Memory of this process that is no file's, bytes. */
+/** The process's resident memory that is not backed by a file. */
 function anonymousBytes(): number {
   return Number(/RssAnon:\s+(\d+) kB/.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]) * 1024;
 }
 
-/** Changes what stands in a state store that is closed, past everything that looks after it. */
+/** Modifies a closed state store directly through LMDB, bypassing the store's checks. */
 async function tamper(
   directory: string,
   change: (get: (key: Buffer) => Buffer, put: (key: Buffer, sealed: Buffer) => void) => void,
@@ -51,7 +51,7 @@ async function tamper(
   await db.close();
 }
 
-/** A file's methods, to put another in the place of one of them. */
+/** Returns a file's methods as a plain object, so that a test can override one of them. */
 function methodsOf(file: File): File {
   return {
     size: (done) => file.size(done),
@@ -200,7 +200,7 @@ describe('a state store on a real disk', () => {
 
   it('frees the memory of rows after writing them', async () => {
     const store = (await open()) as StateStore;
-    // One for all: what this test itself left behind would count, too.
+    // All rows share one value, because the test's own garbage would also be measured.
     const value = Buffer.alloc(128 << 10, 1);
     const commit = () => {
       const write = store.begin();
@@ -249,7 +249,7 @@ describe('a state store on a real disk', () => {
     expect(await errorCodeOf(failed)).to.equal('ENOTDIR');
   });
 
-  // LMDB waits for its write lock for good when the thread that holds it is ended.
+  // LMDB waits forever for its write lock if the thread that holds the lock is terminated.
   for (const [exitMode, expectedStatus] of [
     ['exit', 3],
     ['throw', 1],

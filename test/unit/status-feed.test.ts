@@ -1,4 +1,6 @@
-/** State as pushed: everything first, then what changed, never because of a clock, never faster than asked, never work for nothing. */
+/**
+ * Tests status pushes: a full state first, then rate-limited deltas, and no push or work if only clocks have changed.
+ */
 import assert from 'node:assert';
 import { expect } from 'chai';
 import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../node/observe/status.js';
@@ -78,7 +80,7 @@ describe('status feed', () => {
     feed.onIterationEnd(now);
   });
 
-  /** The state changes, and a turn ends `ms` later. */
+  /** Applies a state change, and ends a loop iteration `ms` later. */
   function change(to: Partial<NodeState>, ms = PUSH_INTERVAL_MS_MIN): void {
     state = { ...state, ...to };
     feed.markChanged();
@@ -168,7 +170,7 @@ describe('status feed', () => {
     feed.subscribe(new RecordingSubscriber(), 1000);
     feed.onIterationEnd(now);
     change({ sessions: 2 });
-    // From here on only the slow one has something to wait for.
+    // From here on, only the slow subscriber has pending changes.
     expect(feed.deadline()).to.equal(1000);
     const before = snapshots;
     feed.onIterationEnd(now + 500);

@@ -1,4 +1,4 @@
-/** `status` as people read it. */
+/** Tests the human-readable output of `status`. */
 import { expect } from 'chai';
 import { summarizeStatus } from '../../tui/words/status-page.js';
 

@@ -1,4 +1,4 @@
-/** When a number that grows came to each value: kept in few rows while little happens, and for a second while much does. */
+/** Tests the record of when an increasing index reached each value: a few rows when idle, a full second under load. */
 import { expect } from 'chai';
 import { IndexTimeline } from '../../node/raft/steps.js';
 

@@ -1,4 +1,4 @@
-/** What every form of State stores promises: one suite that the real and the simulated one both pass. */
+/** The contract test suite that both the real and the simulated state store must pass. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';
@@ -6,22 +6,22 @@ import type { StateStore, StateStoreProvider, StoredRow, StoreTransaction } from
 import type { Callback } from '../../node/world/world.js';
 import { errorCodeOf } from './files-compliance.js';
 
-/** State stores with what a test needs besides. */
+/** A state store implementation, with the hooks that the contract tests need. */
 export interface StoreFixture {
   readonly stores: StateStoreProvider;
-  /** Where there is no state store yet. */
+  /** A directory that contains no state store yet. */
   readonly directory: string;
-  /** Makes a call and lets the world go on until it is over. */
+  /** Starts an asynchronous call and runs the environment until the call completes. */
   call<T>(start: (done: Callback<T>) => void): Promise<T>;
-  /** Flips a bit of the only row in the state store, which is closed. */
+  /** Flips a bit in the only row of the closed state store. */
   corruptRow(): Promise<void>;
-  /** Sees to it that the commit of this transaction fails at its end. */
+  /** Makes the commit of this transaction fail at its last step. */
   failCommit(write: StoreTransaction): void;
 }
 
 type RowChange = readonly [key: string | Buffer, value: string | Buffer | null];
 
-/** Rows as a state store takes them; null deletes. */
+/** Packs rows in the format that a state store accepts. A null value deletes the row. */
 export function packRows(entries: Iterable<RowChange>): Buffer {
   const packer = new RowPacker(64 << 10);
   for (const [key, value] of entries)
@@ -30,7 +30,7 @@ export function packRows(entries: Iterable<RowChange>): Buffer {
   return packer.take();
 }
 
-/** Declares the suite. `make` gives state stores of which nobody has heard. */
+/** Declares the contract tests. `make` must return a fresh, unused fixture on each call. */
 export function describeStoreContract(name: string, make: () => StoreFixture): void {
   describe(`state store contract (${name})`, () => {
     let fixture: StoreFixture;
@@ -381,7 +381,7 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       const entry = fc.tuple(key, fc.option(fc.string({ maxLength: 20 }), { nil: null }));
       const entries = fc.array(fc.tuple(fc.nat(2), fc.array(entry, { maxLength: 30 })), { maxLength: 3 });
       const step = fc.record({ entries, after: fc.constantFrom('go on', 'go on', 'drop') });
-      // Each run has spaces of its own: to empty them, and to open the state store again, would cost it more than all the rest.
+      // Each run uses its own key spaces, because emptying them and reopening the store would dominate the test's time.
       let first = 0;
       const models = new Map<number, Map<string, string>[]>();
       const check = (from: number, model: readonly Map<string, string>[]) => {

@@ -1,4 +1,7 @@
-/** A process that ends, in the way that its second argument says, while the state store in its first one is in the middle of a long transaction. */
+/**
+ * A child process that exits in the middle of a long state store transaction. Arguments: the store's directory, and
+ * `exit`, `throw` or `kill`.
+ */
 
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
@@ -6,7 +9,7 @@ import { realFileSystem } from '../../node/world/real-files.js';
 
 const ROWS = 200_000;
 
-/** The thread that writes is in the middle of its transaction by then. */
+/** Delay after which the writer thread is in the middle of its transaction. */
 const EXIT_DELAY_MS = 50;
 
 const [, , directory = '', exitMode] = process.argv;
@@ -21,7 +24,7 @@ createLmdbStores(realFileSystem).open(directory, (error, store) => {
     rows.put(key, Buffer.alloc(64, row));
   }
   write.add(2, rows.take());
-  // The thread takes a while to start.
+  // The drop waits for the writer thread, which takes a while to start.
   store.drop(9, () => {
     write.commit({ group: 'g', bytes: Buffer.from('new') }, () => process.stdout.write('committed\n'));
     setTimeout(() => {

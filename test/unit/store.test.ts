@@ -1,4 +1,4 @@
-/** The store of the screen: when it tells of what changed, and that nothing in it grows for ever. */
+/** Tests when the TUI's screen store notifies subscribers, and that its contents are bounded. */
 import { expect } from 'chai';
 import type { ScreenAction } from '../../tui/session/reducer.js';
 import { SCREEN_LIMITS } from '../../tui/session/state.js';

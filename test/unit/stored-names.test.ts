@@ -1,11 +1,11 @@
-/** Names that look the same and are spelled with other characters: whoever types one of them means the one that there is. */
+/** Tests that a typed name resolves to an existing name that differs only in its Unicode normalization. */
 import { expect } from 'chai';
 import type { Files } from '../../protocol/client/types.js';
 import { createContext, FakeCluster, type RecordedRequest, runLine } from './terminal-fakes.js';
 
 const [composed, decomposed] = ['caf\u00e9', 'cafe\u0301'];
 
-/** The name that a line ends up with, where there are only these. */
+/** Returns the name that a command line operates on if only the `existing` names exist. */
 async function resolvedName(line: string, ...existing: readonly string[]): Promise<unknown> {
   const findByName = ({ argument, options }: RecordedRequest) => {
     const [name] = argument as [string?];

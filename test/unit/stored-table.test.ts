@@ -1,4 +1,7 @@
-/** Tables that are cut: what is told is what was there at the cut, and only what the state store does not know yet. */
+/**
+ * Tests checkpoint views of tables: a view returns rows as of its creation, and only changes that the state store
+ * lacks.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { CheckpointView } from '../../node/services/cut.js';
@@ -9,14 +12,16 @@ import { BadRow, Tables } from '../../node/services/tables.js';
 import { u32 } from '../../protocol/fields.js';
 import { loadRows, StrictTables, unpackRows } from './strict-tables.js';
 
-/** A value that changes in place. */
+/** A value that is modified in place. */
 interface Box {
   n: number;
 }
 
 const BOX_FORMAT: RowCodec<unknown, Box> = { pack: ({ n }) => n, unpack: (packed) => ({ n: u32.check(packed) }) };
 
-/** Tables with one table, and words for what is told of it: '+key' for a row, '-key' for one that is gone. */
+/**
+ * Creates one table, with helpers that list a checkpoint view's rows as '+key' for a write and '-key' for a deletion.
+ */
 function createBoxTable(tables: Tables = new StrictTables()) {
   const table = tables.open('boxes', numberKey, BOX_FORMAT);
   const readView = (cut: CheckpointView, bytes_max = 1 << 20): string[] => {
@@ -32,7 +37,7 @@ function createBoxTable(tables: Tables = new StrictTables()) {
     tables,
     table,
     readView,
-    /** A whole cut. */
+    /** Creates a checkpoint view, reads it completely and marks it as flushed. */
     cut: (): string[] => {
       const cut = tables.beginCheckpoint();
       const changes = readView(cut);
@@ -196,7 +201,7 @@ describe('checkpoint view of a table', () => {
       cut();
       change(20, 1);
       change(9980, 1);
-      // Between the rows that have changed and those that have not.
+      // Insert rows between the changed and the unchanged rows.
       for (let key = 0; key < 600; key++) table.put(10 * key + 5, { n: key });
       cut();
       change(9980, 2);
@@ -220,7 +225,7 @@ describe('checkpoint view of a table', () => {
     other.cut();
     other.change(99_999, 1);
     const openView = other.tables.beginCheckpoint();
-    // Whatever changes after the cut is in the same blocks, and not of the cut.
+    // Changes after the view's creation make the blocks dirty, but do not belong to the view.
     for (let key = 0; key < 99_999; key++) other.change(key, 2);
     let empty = 0;
     while (openView.next(1 << 20)?.length === 0) empty++;

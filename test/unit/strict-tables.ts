@@ -1,8 +1,11 @@
 /**
- * Tables that take nobody's word. At a cut they pack every row at once, and hold what is told later, slice by slice, against that: each
- * row as it was at the cut, each key once and in order, no tombstone for what the state store never had; and in the end the state store is the state at the
- * cut, row for row. And no value changes in place that was not touched before. Messages are the exception: which of them share a row is
- * their store's affair, so that the state store is held against the cut as the messages that it holds.
+ * Tables that verify their own checkpoints. When a checkpoint view is created, they encode every row, and later compare
+ * each slice with that copy:
+ * - Each row is as it was at the view's creation, and each key appears once and in order.
+ * - There is no tombstone for a row that the state store never had.
+ * - Afterwards, the state store equals the state at the view's creation.
+ * - No value is modified in place without a prior `touch`.
+ * Messages are compared individually instead of by row, because the message store decides which messages share a row.
  */
 
 import { VALUES_TABLE } from '../../node/services/cache/entries.js';
@@ -14,18 +17,17 @@ import { type RowCodec, StoredTable } from '../../node/services/stored-table.js'
 import { Tables } from '../../node/services/tables.js';
 import { encode } from '../../protocol/codec.js';
 
-/** What a state store holds: keys in hex, values in hex. */
+/** The contents of a state store, with keys and values in hex. */
 export type StoreRows = ReadonlyMap<string, string>;
 
-/** How the keys of messages begin, in hex. */
+/** Key prefixes, in hex, of the tables that store messages. */
 const MESSAGE_PREFIXES = [MESSAGES_TABLE, VALUES_TABLE, DEDUP_IDS_TABLE].map((name) =>
   keyPrefixOf(name).toString('hex'),
 );
 const isMessage = (key: string) => MESSAGE_PREFIXES.some((store) => key.startsWith(store));
 
-/** Tables of a group. */
 export class StrictTables extends Tables {
-  /** What the state store holds: the rows that were fed, and then what flushed cuts told. */
+  /** The expected state store contents: the loaded rows plus the changes of all flushed checkpoint views. */
   store = new Map<string, string>();
   readonly #strict: StrictTable<unknown, unknown>[];
 
@@ -39,7 +41,7 @@ export class StrictTables extends Tables {
     this.#strict = strict;
   }
 
-  /** Nothing has changed in place of which the table was not told. @throws Error */
+  /** Throws if a value was modified in place without a prior `touch`. */
   check(): void {
     for (const table of this.#strict) table.check();
   }
@@ -58,18 +60,18 @@ export class StrictTables extends Tables {
   }
 }
 
-/** Gives all rows to the tables of a machine that has none. */
+/** Loads all rows into the empty tables of a state machine. */
 export function loadRows(rows: StoreRows, machine: Pick<Tables, 'loadRow'>): void {
   for (const key of [...rows.keys()].sort())
     machine.loadRow(Buffer.from(key, 'hex'), Buffer.from(rows.get(key) ?? '', 'hex'));
 }
 
-/** All rows of tables, as a state store would hold them. */
+/** Returns all rows of the tables as a state store would hold them. */
 export function rowsOf(tables: Tables): StoreRows {
   return new Map(hexRows(tables.rows()));
 }
 
-/** A cut whose rows are known from its beginning. */
+/** A checkpoint view that checks its rows against a copy made at its creation. */
 class StrictCheckpointView extends CheckpointView {
   readonly #inner: CheckpointView;
   readonly #rows: StoreRows;
@@ -121,13 +123,13 @@ class StrictCheckpointView extends CheckpointView {
   }
 }
 
-/** A table that knows what its rows were when they were last announced. */
+/** A table that detects values that are modified in place without a prior `touch`. */
 class StrictTable<K, V> extends StoredTable<K, V> {
   readonly #key: KeyCodec<K>;
   readonly #row: RowCodec<K, V>;
-  /** Rows as they were when this generation began, or when they were put. */
+  /** The encoded rows as they were loaded, or as of the last checkpoint view. */
   #knownRows = new Map<string, string>();
-  /** Rows that were touched, put or deleted in this generation. */
+  /** Keys that were touched, written or deleted since the last checkpoint view. */
   readonly #touchedKeys = new Set<string>();
 
   constructor(key: KeyCodec<K>, row: RowCodec<K, V>) {
@@ -180,7 +182,7 @@ class StrictTable<K, V> extends StoredTable<K, V> {
   }
 }
 
-/** The same rows, but the messages in rows as a store with no past has them. */
+/** Repacks the messages into rows as a new message store would, so that two state stores can be compared. */
 function normalizeMessageRows(store: StoreRows): StoreRows {
   const normalized = new Map([...store].filter(([key]) => !isMessage(key)));
   for (const name of MESSAGE_PREFIXES) {
@@ -196,7 +198,7 @@ function* hexRows(rows: Iterable<readonly [Buffer, Buffer]>): IterableIterator<[
   for (const [key, value] of rows) yield [key.toString('hex'), value.toString('hex')];
 }
 
-/** The rows of a slice. */
+/** Decodes the rows of a slice into hex keys and values. A null value is a tombstone. */
 export function unpackRows(slice: Buffer): [string, string | null][] {
   const rows: [string, string | null][] = [];
   for (let offset = 0; offset < slice.length; ) {

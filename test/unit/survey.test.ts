@@ -1,4 +1,4 @@
-/** When a node that says nothing is called down. */
+/** Tests how long a cluster status query waits before it reports an unresponsive node as down. */
 import { expect } from 'chai';
 import { statusTimeoutMs } from '../../tui/session/survey.js';
 

@@ -1,4 +1,4 @@
-/** Shards hear which sessions have ended: their lanes go, those of others stay, and what is only unknown is not taken for over. */
+/** Tests that shards remove the lanes of ended sessions, and keep the lanes of live or not yet known sessions. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeFirstCommandEntry } from '../../node/services/entry.js';
@@ -22,7 +22,7 @@ describe('sweep of ended sessions from a shard', () => {
   const shard = (id = 'n1') => fixture.replica(id, 's0').machine;
   const lanes = (id = 'n1') => [...shard(id).sessions()];
 
-  /** Runs a first command of each of these sessions in s0, led by `id`. */
+  /** Runs a first command of each session in shard s0, whose leader is `id`. */
   function createLanes(sessions: readonly number[], id = 'n1'): void {
     const alive = Math.max(...sessions);
     for (const session of sessions) {
@@ -48,7 +48,7 @@ describe('sweep of ended sessions from a shard', () => {
     fixture.runUntil(() => !fixture.node('n1').sessions.isOpen(session));
     const end = fixture.replica('n1', 'c').applied;
     fixture.advance(500);
-    // Whoever looked before the end, and so saw it alive, looked too early.
+    // The horizon must exceed every index at which a leader could still have seen the session alive.
     expect(shard().sweptIndex).to.be.within(end, fixture.replica('n1', 'c').applied);
     expect(shard('n3').sweptIndex).to.equal(shard().sweptIndex);
   });
@@ -90,7 +90,7 @@ describe('sweep of ended sessions from a shard', () => {
   it("checks all sessions again when a node becomes the shard's leader", () => {
     const session = fixture.openSession('n2', TTL_MS);
     createLanes([session]);
-    // As leader n1 would sweep, but nothing of it becomes durable.
+    // n1 leads the shard, but its replica of the coordination group is cut off, so it does not sweep.
     fixture.unreachable.add('n1/c');
     fixture.advance(TTL_MS + 500);
     expect(lanes('n3')).to.deep.equal([session]);
@@ -102,7 +102,7 @@ describe('sweep of ended sessions from a shard', () => {
   it('applies the entries that earlier leaders committed before it checks the lanes', () => {
     const session = fixture.openSession('n2', TTL_MS);
     fixture.advance(TTL_MS + 1100);
-    // A late command that another leader took; n3 has it in its log and does not know yet that it is committed.
+    // The previous leader accepts a late command. n3 has it in its log, but does not yet know that it is committed.
     createLanes([session]);
     expect([lanes('n1'), lanes('n3')]).to.deep.equal([[session], []]);
     fixture.makeLeader('n3', 's0');
@@ -130,7 +130,7 @@ describe('sweep of ended sessions from a shard', () => {
     const session = fixture.openSession('n2', TTL_MS);
     createLanes([session]);
     fixture.advance(TTL_MS - 200);
-    // While it hands over, a leader takes nothing; its transfer target never hears of it.
+    // A leader rejects proposals during a leadership transfer, and this transfer never reaches its target.
     fixture.unreachable.add('n3/s0');
     expect(fixture.replica('n1', 's0').raft.transferLeadership('n3', fixture.now)).to.equal(true);
     fixture.runUntil(() => !fixture.node('n1').sessions.isOpen(session));
@@ -145,7 +145,7 @@ describe('sweep of ended sessions from a shard', () => {
     const sessions = fixture.openSessions('n1', 10_001, TTL_MS);
     createLanes(sessions);
     expect(lanes()).to.have.length(10_001);
-    // When the shard has a leader again, all of them are over.
+    // Keep the shard without a leader until all sessions have expired.
     fixture.stalled.add('n1/s0');
     fixture.replica('n1', 's0').raft.resign('for the test', fixture.now);
     fixture.runUntil(() => fixture.node('n1').sessions.size === 0);

@@ -1,4 +1,4 @@
-/** Keys of rows: their bytes stand in the order of the keys, and lead back to them. */
+/** Tests that encoded row keys sort in the same order as the keys, and decode to the original keys. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { type KeyCodec, numberKey, pairKey, stringKey, tupleKey } from '../../node/services/keys.js';
@@ -8,7 +8,7 @@ const number = fc.oneof(
   fc.maxSafeNat(),
   fc.constantFrom(255, 256, 2 ** 32 - 1, 2 ** 32, 2 ** 52 + 5, Number.MAX_SAFE_INTEGER),
 );
-/** Strings of any code units, many of them with the same beginning. */
+/** Strings of arbitrary UTF-16 code units, often with a common prefix. */
 const string = fc.oneof(
   fc
     .array(fc.constantFrom(0, 1, 2, 0x61, 0x7f, 0x80, 0x7ff, 0x800, 0xd800, 0xdc00, 0xe000, 0xffff), { maxLength: 4 })

@@ -1,10 +1,10 @@
-/** Tables: they behave as a sorted list of rows would, and stay fast when they are used as a queue. */
+/** Tests that an in-memory table behaves like a sorted list of rows, and stays fast when it is used as a queue. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { type Compare, compareNumbers, comparePairs, compareStrings } from '../../node/services/keys.js';
 import { createIndex, type SortedIndex } from '../../node/services/table.js';
 
-/** The plainest table there can be: every call looks at every row. */
+/** A naive reference table that scans all rows on every call. */
 class ReferenceTable<K, V> {
   rows: [K, V][] = [];
   readonly #compare: Compare<K>;
@@ -66,7 +66,7 @@ function assertMatchesModel<K>(compare: Compare<K>, key: fc.Arbitrary<K>): void 
   );
 }
 
-/** A permutation of 0 to n - 1, the same every time: `step` and `n` have no common factor. */
+/** Yields a deterministic permutation of 0 to n - 1. `step` and `n` must be coprime. */
 function* permutation(n: number, step: number): Generator<number> {
   for (let i = 0; i < n; i++) yield (i * step) % n;
 }

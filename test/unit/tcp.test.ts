@@ -1,4 +1,4 @@
-/** The real outside world keeps the promises of Env, and so does the simulated one that other tests use. */
+/** Tests that both the real environment and the simulated loopback environment meet the `Env` contract. */
 import { mock } from 'node:test';
 import { expect } from 'chai';
 import { formatAddress, parseAddress } from '../../protocol/address.js';

@@ -1,4 +1,4 @@
-/** Where temporary clusters are made. */
+/** Tests the creation of a temporary cluster's directory. */
 import { expect } from 'chai';
 import { createTempDirectory } from '../../tui/cluster/temp-folders.js';
 

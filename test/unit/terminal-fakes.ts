@@ -1,4 +1,7 @@
-/** A terminal on a cluster and a keeper that a test puts together: they answer what they are told and remember what they were asked. */
+/**
+ * A fake cluster and a fake supervisor for testing CLI commands. Both return preset responses and record their
+ * requests.
+ */
 import { expect } from 'chai';
 import { listSchedules, setSchedule } from '../../protocol/client/queues/schedules.js';
 import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
@@ -28,17 +31,16 @@ import type { Reply } from '../../tui/session/reply.js';
 import { TargetSelection } from '../../tui/session/view.js';
 import { GrantedLocks } from './granted-locks.js';
 
-/** One thing that was asked of the cluster. */
 export interface RecordedRequest {
   readonly name: string;
   readonly argument: unknown;
   readonly options: OperationOptions | undefined;
 }
 
-/** Answers by the name of an operation or admin word: a value, an error, or a function of the question. */
+/** Responses by operation or admin request name: a value, an error, or a function of the request. */
 export type PresetResponses = Record<string, unknown>;
 
-/** A cluster of the nodes n1, n2, n3. */
+/** A fake cluster client with the nodes n1, n2 and n3. */
 export class FakeCluster implements Cluster {
   readonly clientId = 'test';
   readonly session = { id: 7, state: 'open' } as const;
@@ -48,7 +50,7 @@ export class FakeCluster implements Cluster {
   leader = 'n1';
   groups: readonly string[] = ['c', 's0'];
   closed = false;
-  /** Words that move files are tested with a library that has some. */
+  /** Tests of file commands supply their own implementation. */
   readonly files = {} as Files;
   readonly #responses: PresetResponses;
 
@@ -76,14 +78,14 @@ export class FakeCluster implements Cluster {
     return this.#respond({ name, argument, options }, '');
   }
 
-  /** What a trace tells of any command. */
+  /** The trace report that is returned for every command. */
   traceReport: TraceReport = { text: 'no request was sent to any node', spans: [] };
 
   trace(): Trace {
     return { report: async () => this.traceReport };
   }
 
-  /** Only what words do by the library. Whoever cares for a queue does it by the real one, over these answers. */
+  /** Implements only what CLI commands use. Queue administration runs the real library code on the preset responses. */
   queue<Job>(queue = ''): Queue<Job> {
     const destination = { group: this.groupOf(queue), name: queue };
     const sendRequest = (
@@ -177,20 +179,20 @@ export class FakeCluster implements Cluster {
   }
 }
 
-/** A command that ends only when it is given up. */
+/** A response that stays pending until the request is cancelled. */
 export function untilCancelled({ options }: RecordedRequest): Promise<never> {
   return new Promise((_, reject) => {
     options?.signal?.addEventListener('abort', () => reject(new ConcordError('CANCELLED')));
   });
 }
 
-/** The value in the body that an enqueue carried. */
+/** Decodes the message body of an enqueue request. */
 export function bodyOf({ argument }: RecordedRequest): unknown {
   const [body] = argument as [Buffer];
   return decode(body);
 }
 
-/** A keeper of n1, n2, n3 that carries out every order at once. */
+/** A fake supervisor of n1, n2 and n3 that completes every request immediately. */
 export class FakeSupervisor implements Supervisor {
   readonly cluster = 'local';
   readonly requests: [NodeAction, string][] = [];
@@ -243,7 +245,7 @@ export class FakeSupervisor implements Supervisor {
   }
 }
 
-/** The surroundings of commands on these. */
+/** Creates a command context for the given cluster and supervisor. */
 export function createContext(
   cluster: Cluster | Error,
   supervisor: Supervisor | null = null,
@@ -261,19 +263,18 @@ export function createContext(
   };
 }
 
-/** Runs a line and returns its reply. */
 export function runLine(context: CommandContext, line: string): Promise<Reply> {
   return executeLine(line, context, new AbortController().signal);
 }
 
-/** Runs a line that has to succeed and returns its result. */
+/** Runs a command line, asserts that it succeeds, and returns its result. */
 export async function runForResult(context: CommandContext, line: string): Promise<unknown> {
   const { ok, error, result: value } = await runLine(context, line);
   expect(ok, error?.message).to.equal(true);
   return value;
 }
 
-/** Runs a line that has to fail and returns the code of its error. */
+/** Runs a command line, asserts that it fails, and returns the error code. */
 export async function runForErrorCode(context: CommandContext, line: string): Promise<string | undefined> {
   const { ok, error, result: value } = await runLine(context, line);
   expect(ok).to.equal(false);
@@ -281,7 +282,7 @@ export async function runForErrorCode(context: CommandContext, line: string): Pr
   return error?.code;
 }
 
-/** What a replica tells of its group. */
+/** Returns a follower's Raft group status, with `state` overriding the defaults. */
 export function groupState(state: Partial<GroupState> = {}): GroupState {
   return {
     role: 'follower',
@@ -305,7 +306,7 @@ export function groupState(state: Partial<GroupState> = {}): GroupState {
   };
 }
 
-/** What a node tells of itself; n1 leads both groups. */
+/** Returns a node's status, with `state` overriding the defaults. n1 leads both Raft groups. */
 export function nodeState(id: string, state: Partial<NodeState> = {}): NodeState {
   const leads = id === 'n1';
   const group = leads ? groupState({ role: 'leader', match: { n1: 40, n2: 40, n3: 28 } }) : groupState();
@@ -329,7 +330,7 @@ export function nodeState(id: string, state: Partial<NodeState> = {}): NodeState
   };
 }
 
-/** A status answer in which `down` nodes do not answer. */
+/** Returns a `status` handler for which the `down` nodes are unreachable. */
 export function statusWithout(...down: string[]): (request: RecordedRequest) => unknown {
   return ({ options }) => {
     const id = options?.node ?? '';

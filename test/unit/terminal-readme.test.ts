@@ -105,7 +105,7 @@ function renderPage(program: Command): string {
       ],
     ),
     ...topics.flatMap(([title, names]) => [
-      // The suffix keeps the anchor of a topic distinct from that of a command such as `queues`.
+      // The suffix distinguishes a topic's anchor from the anchor of a command such as `queues`.
       `## ${title}: commands`,
       ...names.flatMap((name) =>
         isShellOnly(name) ? renderShellCommand(name, commandOf(name), program) : renderPromptCommand(name),
@@ -176,7 +176,7 @@ function renderSyntax(path: string, command: Command, program: Command): string[
   return [`Usage: \`concord ${path} ${command.usage()}\``, table(['Argument or option', 'Description'], rows)];
 }
 
-/** The text that `--help` prints below the options. */
+/** Returns the text that `--help` prints below the options. */
 function trailingHelpText(command: Command): string {
   let text = '';
   (command as unknown as EventEmitter).emit('afterHelp', {

@@ -1,4 +1,4 @@
-/** How a process with workers ends on signals. */
+/** Tests the graceful shutdown of a process with workers on SIGTERM and SIGINT. */
 import { EventEmitter, once } from 'node:events';
 import { expect } from 'chai';
 import { ShutdownSignals, type SignalProcess } from '../../protocol/client/queues/termination.js';
@@ -19,7 +19,7 @@ describe('graceful shutdown of a process with workers', () => {
     }
   }
 
-  /** Goes on until all that repeats a signal would have come. */
+  /** Waits until a repeated signal no longer counts as a duplicate. */
   const waitOutDuplicates = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
 
   it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
@@ -52,7 +52,7 @@ describe('graceful shutdown of a process with workers', () => {
     const finished = new ShutdownSignals(process, 1).listen(() => finished());
     const ended = once(process, 'ended');
     process.emit('SIGTERM', 'SIGTERM');
-    // What has ended the wait here is a timer that keeps no process.
+    // The shutdown timer is unreferenced, so another timer must keep the event loop alive.
     const keepAlive = setInterval(() => {}, 10);
     expect(await ended).to.deep.equal([7, 'SIGTERM']);
     clearInterval(keepAlive);

@@ -1,11 +1,11 @@
-/** Text from its bytes: what is read, and how what is none is refused. */
+/** Tests decoding bytes as text, and the errors for invalid encodings. */
 import { expect } from 'chai';
 import { decodeTextFile, TextDecodingError, Utf8Transcoder } from '../../protocol/text.js';
 
 const utf16le = (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le');
 const utf16be = (text: string) => utf16le(text).swap16();
 
-/** [line, column] of what is wrong with the bytes. */
+/** Returns the line and column of the first decoding error, or an empty array if there is none. */
 function errorPosition(bytes: Buffer): number[] {
   try {
     decodeTextFile(bytes);

@@ -1,4 +1,4 @@
-/** What time alone makes due: a wait runs out although nobody sends anything, and whatever its leader is about just then. */
+/** Tests ticks: a wait times out in an idle Raft group, even during a leadership transfer. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeFirstCommandEntry } from '../../node/services/entry.js';
@@ -11,7 +11,7 @@ const WAIT_MS = 500;
 describe('a waiting dequeue in an idle shard', () => {
   let fixture: GroupsFixture;
   let client: RecordingClient;
-  /** Sends the command, or repeats it. */
+  /** Sends or resends the dequeue command from a client. */
   let sendDequeue: (from: RecordingClient) => void;
 
   beforeEach(() => {

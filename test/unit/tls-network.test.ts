@@ -1,4 +1,4 @@
-/** A network with certificates keeps the promises of any, and knows nodes from others. */
+/** Tests that the TLS network meets the `Env` contract, and distinguishes nodes from other clients. */
 import net from 'node:net';
 import { expect } from 'chai';
 import type { Listener, Network, Socket, SocketHandlers } from '../../protocol/env.js';
@@ -22,7 +22,7 @@ describeEnvCompliance('with certificates', () => ({
 
 const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
-/** A port at which everybody is told whether he is taken for a node. */
+/** Opens a listener that responds to each client with whether the client is authenticated as a node. */
 async function listenAndIdentify(network: Network): Promise<Listener> {
   const greet = (socket: Socket) => ({
     ...NOOP_HANDLERS,
@@ -33,7 +33,7 @@ async function listenAndIdentify(network: Network): Promise<Listener> {
   );
 }
 
-/** What whoever connects is told there, or why he is not. */
+/** Connects to a listener and returns its response, or the reason that the connection closed. */
 function identify(network: Network, address: string, isAnonymous = false): Promise<string> {
   return new Promise((resolve) => {
     const socket = network.connect(
@@ -81,7 +81,7 @@ describe('TLS listener', () => {
     const known = parseCredentials(authority.issueNodeCertificate('wiki.example'));
     for (const name of ['wiki.example', '*.example']) {
       const { cert, key: privateKey } = authority.issueNodeCertificate(name);
-      // It knows whom it calls, and shows what it has.
+      // The client expects the cluster's name, but presents its own certificate.
       const outsider = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, privateKey });
       expect(await identify(outsider, address)).to.equal('not a node');
     }
@@ -90,7 +90,7 @@ describe('TLS listener', () => {
   it('does not authenticate a certificate with the right name from a different CA as a node', async () => {
     const node = new TlsNetwork(clusterCredentials);
     const { chain, privateKey } = parseCredentials(createSelfSigned(clusterCredentials.name));
-    // It trusts the cluster, whose certificate everybody can see.
+    // The client trusts the cluster's certificate, which is public.
     const outsider = new TlsNetwork({ ...clusterCredentials, chain, privateKey });
     expect(await identify(outsider, await open(node))).to.equal('not a node');
   });
@@ -138,7 +138,7 @@ describe('TLS listener', () => {
   });
 });
 
-/** Says these bytes in place of what it is given. */
+/** Returns a `connect` function whose sockets send `bytes` instead of the data that is written to them. */
 function connectSending(network: Network, bytes: readonly number[]): Network['connect'] {
   return (address, handlers) => {
     const socket = network.connect(address, handlers);

@@ -1,4 +1,4 @@
-/** Which nodes a peer, a client and the deputy thread trust, and which secret a client sends to each. */
+/** Tests which nodes a peer, a client and the keepalive thread trust, and which secret a client sends to each node. */
 import tls from 'node:tls';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
@@ -22,7 +22,7 @@ function secretFor({ ca }: TestCertificateAuthority): string {
   return generateSecret('ann', { tls_name: TLS_NAME, authorityId }).text;
 }
 
-/** Resolves to "node" for a peer, to the secret that a client has sent, or to "refused". */
+/** Connects, and resolves to "node" for a peer, to the secret that a client sent, or to "refused". */
 function handshake(network: Network, address: string): Promise<string> {
   return new Promise((resolve) => {
     const socket = network.connect(address, {

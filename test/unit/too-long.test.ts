@@ -1,4 +1,4 @@
-/** What is too long for an argument is refused by a code of its own, not as an argument of another kind. */
+/** Tests that an oversized argument is rejected with its specific error code instead of INVALID. */
 import { expect } from 'chai';
 import { encodeCommandEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';

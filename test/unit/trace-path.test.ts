@@ -1,9 +1,11 @@
-/** The way of a call, put together from durations: nodes whose clocks differ by hours, refusals, waits in line, caches that ask for themselves. */
+/**
+ * Tests assembling a call's critical path from durations, with skewed clocks, redirects, lock waits and cache requests.
+ */
 import { expect } from 'chai';
 import { buildPath, type PathSegment, type TracedEntry } from '../../protocol/client/trace/path.js';
 import type { EntryTimings, RequestTimings, TraceHop } from '../../protocol/told.js';
 
-/** A request to the leader n1 that was answered; what is not said is as in most. */
+/** Builds a request to the leader n1, with defaults for the fields that are not given. */
 function createHop(overrides: Partial<TraceHop>): TraceHop {
   const defaults = {
     node: 'n1',
@@ -23,7 +25,7 @@ const serverTimings = (arrived: number, answered: number, overrides: Partial<Req
   return { arrived, answered, by: '', stored: false, hops: [], ...overrides };
 };
 
-/** An entry by the clock of its leader n1: n2 made the majority, n3 came later. */
+/** Builds the timings of a log entry, measured on the clock of its leader n1. */
 const entryTimings = (
   times: Partial<EntryTimings>,
   memberDurations: Record<string, number> = {},
@@ -35,7 +37,7 @@ const entryTimings = (
   sender,
 });
 
-/** `what where who from-to` of what the call waited for. */
+/** Formats the spans that the call waited for as `what where-who from-to`. */
 function formatWaits(spans: readonly PathSegment[]): string[] {
   return spans
     .filter(({ isConcurrent }) => isConcurrent !== true)

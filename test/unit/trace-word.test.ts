@@ -1,4 +1,4 @@
-/** `trace` before another command: how it is read, what it adds to the answer, and that it never costs the answer itself. */
+/** Tests the `trace` prefix (parsing, added output, and that it never loses the command's reply) and `slowest`. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -93,7 +93,7 @@ describe('`slowest` command', () => {
     const waits = [{ what: 'disk', where: 'n2', who: '', ms }] as const;
     return { command: 'enqueue(5)', client: 'web', group: 's0', index: ms, ms, since_ms: 1000, waits };
   };
-  /** n1 and n2 have kept some, n3 is of an earlier release. */
+  /** n1 and n2 report slow commands. n3 runs an earlier release, which reports none. */
   const cluster = () =>
     new FakeCluster({
       status: ({ options }: RecordedRequest) => {
@@ -119,7 +119,7 @@ describe('`slowest` command', () => {
   });
 });
 
-/** What opentelemetry-proto says of a span in JSON: ids in hex, 64-bit numbers as texts, enumerations as numbers. */
+/** Follows the JSON mapping of opentelemetry-proto: IDs in hex, 64-bit numbers as strings, and enums as numbers. */
 describe('OpenTelemetry export of a trace', () => {
   let last = 0;
   const randomHex = (bytes: number) => (++last).toString(16).padStart(2 * bytes, '0');

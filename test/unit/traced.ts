@@ -1,7 +1,7 @@
-/** A trace that tests draw, write and show. */
+/** A sample trace report for tests of rendering and export. */
 import type { TraceReport } from '../../protocol/client/types.js';
 
-/** 11 ms: over n1 to the disk of n2, while n3 was slower. */
+/** An 11 ms call through the leader n1 that mostly waits for the disk of n2. */
 export const SAMPLE_TRACE: TraceReport = {
   text: '11 ms, 7 of them waiting for the disk of n2',
   spans: [

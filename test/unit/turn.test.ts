@@ -1,10 +1,13 @@
-/** The turn: what arrives together ends in one turn, and a timer that comes before waiting input is not believed. */
+/**
+ * Tests the main loop: input that arrives together shares one iteration, and pending input is read before a timeout
+ * counts.
+ */
 import { expect } from 'chai';
 import { MainLoop } from '../../node/turn.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { VirtualTime } from './virtual-time.js';
 
-/** An event loop run by hand, phase by phase: what is deferred in a phase runs in the next one. */
+/** A manually stepped event loop. A task that is deferred in one phase runs in the next phase. */
 class ManualEventLoop implements Scheduler {
   #timers: (() => void)[] = [];
   #deferred: (() => void)[] = [];
@@ -37,7 +40,7 @@ describe('main loop iteration', () => {
   let time: VirtualTime;
   let iteration: MainLoop;
   let events: string[];
-  /** The deadline that the end of a turn tells, and the one from the next tick on. */
+  /** `deadline` is returned at the end of an iteration. `nextDeadline` replaces it at the next tick. */
   let deadline: number;
   let nextDeadline: number;
   let onEnd: () => void;
@@ -153,7 +156,7 @@ describe('main loop iteration', () => {
       iteration.wake();
       loop.runDeferred();
       events = [];
-      // It is late, the timer is due, and a heartbeat waits in a socket.
+      // The timer is overdue, and a heartbeat is waiting in a socket.
       loop.time = 500;
       loop.timers();
     });

@@ -1,4 +1,4 @@
-/** Rows that no checkpoint has written yet take memory, and a group may have only so many. */
+/** Tests the limit on memory for changed rows that no checkpoint has written yet. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeFirstCommandEntry } from '../../node/services/entry.js';

@@ -1,4 +1,4 @@
-/** `concord up` and `concord down` touch the local cluster only, and only when that is what was asked for. */
+/** Tests that `concord up` and `concord down` affect only the local cluster, and only if it is the target. */
 import { Writable } from 'node:stream';
 import { expect } from 'chai';
 import type { LocalNode } from '../../tui/cluster/types.js';
@@ -8,10 +8,10 @@ import type { ReplyError } from '../../tui/session/reply.js';
 import { awaitNodesStarted, down, throwIfNodeFailed, up } from '../../tui/shell/up-down.js';
 import { FakeSupervisor } from './terminal-fakes.js';
 
-/** A file that is not there: nothing is ever started or stopped here. */
+/** Options with a missing configuration file, so that these tests never start or stop a cluster. */
 const MISSING_CONFIG = { ...DEFAULT_OPTIONS, config: '/nonexistent/local.yaml', json: true };
 
-/** The error that it answers with, and the exit code. */
+/** Runs the command and returns its error and exit code. */
 async function runForError(command: typeof up, options: Partial<GlobalOptions>): Promise<[ReplyError, number]> {
   let text = '';
   const out = new Writable({
@@ -24,7 +24,7 @@ async function runForError(command: typeof up, options: Partial<GlobalOptions>):
   return [JSON.parse(text).error, code];
 }
 
-/** The code of that error, and the exit code. */
+/** Runs the command and returns its error code and exit code. */
 async function runForCodes(command: typeof up, options: Partial<GlobalOptions>): Promise<[string, number]> {
   const [error, code] = await runForError(command, options);
   return [error.code, code];

@@ -1,4 +1,4 @@
-/** Where an installed Concord keeps its data, and what becomes of data that stand in its package. */
+/** Tests where an installed Concord stores its data, and the migration of data out of the package directory. */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Users as `c` keeps them, and the secrets of which it knows only the hashes. */
+/** Tests the users in the coordination group, and their secrets, of which the cluster stores only hashes. */
 import { expect } from 'chai';
 import { encodeCommandEntry } from '../../node/services/entry.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';

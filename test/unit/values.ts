@@ -1,27 +1,27 @@
-/** Random values for tests of the wire: what may be carried, and whole messages of the catalogue. */
+/** Generators for property tests of the wire protocol: encodable values, and complete messages of the schema. */
 import fc from 'fast-check';
 import { encode } from '../../protocol/codec.js';
 import type { Field } from '../../protocol/fields.js';
 import { MESSAGES, type Message, type MessageName } from '../../protocol/messages.js';
 
-/** A Buffer with memory of its own. */
+/** Generates a Buffer that does not share its memory. */
 export const arbitraryBytes = (max: number): fc.Arbitrary<Buffer> =>
   fc.uint8Array({ maxLength: max }).map((bytes) => Buffer.from(bytes));
 
-/** An integer of 0 to `max`, often near a place where its encoding changes. */
+/** Generates an integer from 0 to `max`, often at a boundary where its encoding changes. */
 export const arbitraryInteger = (max: number): fc.Arbitrary<number> => {
   const edges = [0, 1, 0x7f, 0x80, 0xff, 0x100, 0xffff, 0x1_0000, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 53 - 1];
   const within = edges.filter((edge) => edge <= max);
   return fc.oneof(fc.constantFrom(...within), fc.integer({ min: 0, max: Math.min(max, 2 ** 53 - 1) }));
 };
 
-/** An integer of 0 to 2^32 - 1, and sometimes one that is too great for that. */
+/** Generates an integer from 0 to 2^32 - 1, and occasionally a larger one. */
 export const mostlyU32 = fc.oneof(
   { weight: 20, arbitrary: arbitraryInteger(2 ** 32 - 1) },
   { weight: 1, arbitrary: fc.constantFrom(2 ** 32, 2 ** 53 - 1) },
 );
 
-/** A string of at most `max` UTF-16 units without halves of surrogate pairs. */
+/** Generates a string of at most `max` UTF-16 code units, without lone surrogates. */
 export const arbitraryText = (max: number): fc.Arbitrary<string> =>
   fc.string({ unit: 'grapheme', maxLength: Math.min(max, 40) }).map((value) => {
     const truncated = value.slice(0, max);
@@ -30,7 +30,7 @@ export const arbitraryText = (max: number): fc.Arbitrary<string> =>
 
 const key = arbitraryText(12).filter((value) => !['__proto__', '_isUint64BE', '_isInt64BE'].includes(value));
 
-/** Anything that the codec carries. -0 arrives as 0 and so is left out. */
+/** Generates any value that the codec supports, except -0, which decodes as 0. */
 export const arbitraryValue: fc.Arbitrary<unknown> = fc.letrec<{ value: unknown }>((tie) => ({
   value: fc.oneof(
     { depthSize: 'small', withCrossShrink: true },
@@ -45,7 +45,7 @@ export const arbitraryValue: fc.Arbitrary<unknown> = fc.letrec<{ value: unknown 
   ),
 })).value;
 
-/** A value that the field takes, read off what it says it holds. */
+/** Generates a valid value for a field, based on the field's type description. */
 function arbitraryFieldValue(field: Field<unknown>): fc.Arbitrary<unknown> {
   const { typeName } = field;
   if (typeName === 'u32') return arbitraryInteger(2 ** 32 - 1);
@@ -67,19 +67,20 @@ function arbitraryFieldValue(field: Field<unknown>): fc.Arbitrary<unknown> {
   throw new Error(`no generator for a field of type ${typeName}`);
 }
 
-/** A message of that kind with random fields. */
 export function arbitraryMessage(kind: MessageName): fc.Arbitrary<Message> {
   const fields: Record<string, Field<unknown>> = MESSAGES[kind].fields;
   const values = Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, arbitraryFieldValue(field)]));
   return fc.record(values).map((record) => ({ kind, ...record }) as unknown as Message);
 }
 
-/** Any message of the catalogue. */
 export const anyMessage: fc.Arbitrary<Message> = fc
   .constantFrom(...(Object.keys(MESSAGES) as MessageName[]))
   .chain(arbitraryMessage);
 
-/** The body of a command with such an argument, or with another value; or cut short, with a byte too many, or with a wrong one. */
+/**
+ * Generates a command body: a valid argument, an unrelated value, or an argument that is truncated, extended or
+ * corrupted.
+ */
 export function arbitraryBody(argument: fc.Arbitrary<unknown>): fc.Arbitrary<Buffer> {
   const body = argument.map(encode);
   const byte = fc.nat(255);

@@ -1,11 +1,11 @@
-/** The state of the cluster in one sentence: it is true in every second of a failure, and names what mends it. */
+/** Tests that the one-line health summary is accurate at each stage of a failure, and suggests a remedy. */
 import { expect } from 'chai';
 import type { Fault } from '../../protocol/node-state.js';
 import { summarizeHealth } from '../../tui/session/verdict.js';
 import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { HeadlessScreen, healthyScreen } from './watched-screen.js';
 
-/** As it stands on the screen. */
+/** Formats the health summary as the screen shows it. */
 function formatSummary(screen: HeadlessScreen): string {
   const { label, texts, command } = summarizeHealth(screen.state);
   return `${label}${texts[0]}${command === '' ? '' : `: ${command}`}`;

@@ -1,4 +1,4 @@
-/** Time for tests of code that is handed a scheduler: it stands still until the test runs it. */
+/** A scheduler for tests whose time advances only when the test advances it. */
 import type { Random, Scheduler } from '../../protocol/env.js';
 
 interface ScheduledTask {
@@ -31,7 +31,7 @@ export class VirtualTime implements Scheduler {
     this.#deferred.push(task);
   }
 
-  /** Runs what is deferred, and what that defers, but no timer. */
+  /** Runs all deferred tasks, including those that they defer, but no timers. */
   settle(): void {
     for (let tasks = this.#deferred; tasks.length > 0; tasks = this.#deferred) {
       this.#deferred = [];
@@ -39,7 +39,7 @@ export class VirtualTime implements Scheduler {
     }
   }
 
-  /** Lets `ms` pass: everything due by then runs, in order. */
+  /** Advances time by `ms`, and runs all tasks that become due in order. */
   pass(ms: number): void {
     const end = this.#time + ms;
     this.settle();
@@ -51,7 +51,7 @@ export class VirtualTime implements Scheduler {
     this.#time = end;
   }
 
-  /** Runs one deferred task; false when there was none. For tests that stop the world in the middle. */
+  /** Runs one deferred task, so that a test can stop in the middle of an operation. Returns false if there was none. */
   step(): boolean {
     const task = this.#deferred.shift();
     task?.();
@@ -65,7 +65,7 @@ export class VirtualTime implements Scheduler {
   }
 }
 
-/** Random numbers that are the same every time (xorshift32). `seed` must not be 0. */
+/** Returns a deterministic random generator (xorshift32). `seed` must not be 0. */
 export function xorshiftRandom(seed: number): Random {
   let state = seed >>> 0;
   return {

@@ -1,8 +1,8 @@
-/** Who waits for whom, as text. */
+/** Tests the text rendering of the wait-for graph of locks. */
 import { expect } from 'chai';
 import { drawWaitGraph, type WaitEdge } from '../../tui/words/wait-chains.js';
 
-/** `14/1 a(x) 17/1(s)`: 14/1 waits in x for the lock a that 17/1 holds in s. */
+/** Parses an edge: `14/1 a(x) 17/1(s)` means that 14/1 waits in mode x for lock `a`, which 17/1 holds in mode s. */
 function parseEdge(text: string): WaitEdge {
   const [, waiter, lock, requestedMode, holder, heldMode] = /^(\S+) (\S+)\((.)\) (.+)\((.)\)$/.exec(
     text,

@@ -1,4 +1,4 @@
-/** The lines of commands that wait: who leaves one leaves nothing behind. */
+/** Tests the wait queues of blocked commands, including that a removed waiter leaves no rows. */
 import { expect } from 'chai';
 import { openQueueWaiters } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';

@@ -1,16 +1,18 @@
-/** A simulated cluster some of whose metrics are looked at after every event: which of them have grown. */
+/** A simulated cluster that checks selected metrics after every event, and records which of them have increased. */
 import type { MetricName, MetricRow } from '../../protocol/metrics.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 
 export class MetricsWatchingCluster extends SimulatedCluster {
-  /** By node, name and labels: the value at first. */
+  /** The initial value of each series, keyed by node, metric name and labels. */
   readonly #baseline = new Map<string, number>();
-  /** Names of which some value on some node has risen above what it was at first; before a node is up, all of its are 0. */
+  /** Metrics that have risen above their baseline on any node. The baseline is 0 for a node that was not yet up. */
   readonly increased = new Set<string>();
-  /** There are thousands of events: reading every metric after each would take most of the time. */
+  /**
+   * Only these metrics are read, because reading all metrics after thousands of events would dominate the test's time.
+   */
   #watched: ReadonlySet<string> = new Set();
 
-  /** From here on, these are looked at, and what is now is what was at first. */
+  /** Starts watching the given metrics, with their current values as the baseline. */
   watchMetrics(watched: readonly MetricName[]): void {
     this.#watched = new Set(watched);
     this.#baseline.clear();

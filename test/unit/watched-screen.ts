@@ -1,4 +1,4 @@
-/** Words for tests of what the screen knows: a screen without a terminal, which is told things. */
+/** A TUI screen state without a terminal, to which tests send cluster observations. */
 import type { Observation } from '../../protocol/client/types.js';
 import { Recording } from '../../tui/session/recording.js';
 import { reduceScreen } from '../../tui/session/reducer.js';
@@ -8,7 +8,6 @@ import { ReducerStore } from '../../tui/session/store.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { healthyEvents, localNode } from '../terminal/screen-world.js';
 
-/** A screen that is told things. */
 export class HeadlessScreen {
   readonly clock = new FakeClock();
   readonly recording = new Recording();
@@ -53,11 +52,11 @@ export class HeadlessScreen {
     return staleDuration(this.state, this.node(id));
   }
 
-  /** The feed from its event number `from` on. */
+  /** Returns the texts in the event log, starting at index `from`. */
   eventTexts(from = 0): string[] {
     return this.state.feed.slice(from).map((event) => event.text);
   }
 }
 
-/** One of a healthy cluster of three. */
+/** Creates a screen that has observed a healthy three-node cluster. */
 export const healthyScreen = () => new HeadlessScreen().observe(...healthyEvents());

@@ -1,8 +1,10 @@
-/** The way from a name to its nodes, in one sentence. */
+/** Tests the sentence that explains how a name maps to a shard and its nodes. */
 import { expect } from 'chai';
 import { describePlacement, type NodeVerdict } from '../../node/shards/explain.js';
 
-/** `n1 n2/full n3/room`: what became of each node behind the shard. */
+/**
+ * Parses the hash ring's decision for each node: in `n1 n2/full n3/room`, n1 is chosen and the other nodes are skipped.
+ */
 function parseDecisions(text: string): NodeVerdict[] {
   return text.split(' ').map((token) => {
     const [node = '', verdict = 'chosen'] = token.split('/');

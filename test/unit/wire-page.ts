@@ -1,4 +1,6 @@
-/** Generates parts of protocol/README.md and protocol/docs/reference.md, and keeps their hand-written descriptions. */
+/**
+ * Generates sections of protocol/README.md and protocol/docs/reference.md, preserving their hand-written descriptions.
+ */
 import { encode } from '../../protocol/codec.js';
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import type { Field } from '../../protocol/fields.js';
@@ -16,7 +18,7 @@ const SENDER_LABELS: Record<SenderRole, string> = {
   peer: 'peer to peer',
 };
 
-/** Which group serves the operations of a service. */
+/** Labels for the Raft group that serves a service's operations. */
 const GROUP_LABELS: Record<ServiceDeclaration['home'], string> = { c: '`c`', shard: 'shard', any: 'any' };
 
 const TYPES_BY_MAX = new Map([
@@ -28,18 +30,18 @@ const SECTION_GENERATORS = { shards, envelope, operations, messages, limits };
 
 export type WireSectionName = keyof typeof SECTION_GENERATORS;
 
-/** An example on the page: the array as written, and the bytes beneath it. */
+/** An example in the documentation: the array in text notation, and its encoded bytes. */
 export interface Example {
   readonly array: string;
   readonly hex: string;
 }
 
-/** What stands between the marks of that name. */
+/** Returns the text between the markers of the generated section `name`. */
 export function generatedSection(page: string, name: string): string {
   return splitAtMarkers(page, name)[1];
 }
 
-/** The page with the named parts as the code has them; what people wrote there is kept. */
+/** Regenerates the named sections of a page from the code, preserving hand-written text. */
 export function regenerateSections(page: string, names: readonly WireSectionName[]): string {
   let updated = page;
   for (const name of names) {
@@ -49,14 +51,14 @@ export function regenerateSections(page: string, names: readonly WireSectionName
   return updated;
 }
 
-/** The example of each message, by name. */
+/** Returns the example of each message, by message name. */
 export function messageExamples(page: string): Map<string, Example> {
   return new Map(
     parseSubsections(generatedSection(page, 'messages')).map(([name, body]) => [name, extractExample(body)]),
   );
 }
 
-/** The one example in a text. */
+/** Extracts the single example from a text. */
 export function extractExample(body: string): Example {
   const lines = body.split('\n');
   const array = lines.find((line) => /^\[\d/.test(line)) ?? '';
@@ -64,7 +66,7 @@ export function extractExample(body: string): Example {
   return { array, hex: hex.replaceAll(' ', '') };
 }
 
-/** The value that the page's notation stands for: JSON with bytes as h'00ff'. */
+/** Parses the documentation's notation, which is JSON with bytes written as h'00ff'. */
 export function parseNotation(notation: string): unknown {
   const json = notation.replaceAll(/h'([0-9a-f]*)'/g, '{"$hex":"$1"}');
   return JSON.parse(json, (_key, value) =>
@@ -110,7 +112,7 @@ function operations(): string {
   return [tableHeader('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
 }
 
-/** The type of an argument, with the name and range of each number and encoded value. */
+/** Formats the type of an argument, with the name and range of each number and encoded value. */
 function formatType({ typeName, shape, bound }: Field<unknown>): string {
   if (bound?.kind === 'value') {
     const rule = bound.decoded_max > 0 ? ` (valid MessagePack if at most ${bound.decoded_max})` : '';
@@ -165,7 +167,7 @@ function limits(content: string): string {
   return [tableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
 }
 
-/** [name, text] of each section that begins with "### name". */
+/** Returns the name and text of each subsection that begins with "### name". */
 function parseSubsections(content: string): [string, string][] {
   return content
     .split(/^### /m)
@@ -176,7 +178,7 @@ function parseSubsections(content: string): [string, string][] {
     });
 }
 
-/** The cells of every row of the tables in a text, by the name in the first one. */
+/** Returns the cells of every table row in a text, keyed by the row's first cell. */
 function parseTableCells(content: string): Map<string, string[]> {
   const rows = content.split('\n').filter((line) => line.startsWith('| '));
   return new Map(

@@ -1,4 +1,7 @@
-/** A program under a lock: its environment, its end, and what becomes of it when the lock is lost. Real processes, a lock made up. */
+/**
+ * Tests a program run by `with-lock`: its environment, its exit, and its termination on lock loss. Uses real processes
+ * and a fake lock.
+ */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,7 +11,7 @@ import { type GuardOptions, runGuarded } from '../../tui/with-lock/guarded.js';
 import { parsePs, selectProcessTree } from '../../tui/with-lock/started.js';
 import { GrantedLock, GrantedLocks } from './granted-locks.js';
 
-/** Goes on for much longer than a test takes, but not for ever. */
+/** A shell loop that runs much longer than a test, but not forever. */
 const LONG_LOOP = 'i=0; while [ $i -lt 1500 ]; do sleep 0.01; i=$((i+1)); done';
 
 describe('program run by `with-lock`', () => {
@@ -21,7 +24,7 @@ describe('program run by `with-lock`', () => {
   });
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  /** Runs a script of the shell, in which $OUT is a file. */
+  /** Runs a shell script under the lock. `$OUT` is the path of an output file. */
   function run(script: string, overrides: Partial<GuardOptions> = {}) {
     return runGuarded(lock, ['sh', '-c', script], {
       environment: { ...process.env, OUT: outputPath() },
@@ -124,7 +127,7 @@ describe('program run by `with-lock`', () => {
   });
 });
 
-/** Those whose environment names this file. */
+/** Returns the IDs of the processes whose `OUT` variable names `file`. */
 function processesWith(file: string): number[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return pids.map(Number).filter((pid) => {

@@ -1,4 +1,4 @@
-/** The words of the cache: what they ask of the library. */
+/** Tests the cache commands of the CLI, and the library calls that they make. */
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../protocol/client/types.js';
 import { summarizeReply } from '../../tui/session/sentences.js';

@@ -1,4 +1,4 @@
-/** The words that break nodes on order: whom they tell what, when they refuse, and where a fault that is on can be seen. */
+/** Tests the fault injection commands of the CLI: their requests, their errors, and where active faults are shown. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fault } from '../../protocol/node-state.js';
@@ -18,7 +18,7 @@ const partitionFrom = (peer: string, way: Fault['way'] = 'both'): Fault => ({
 });
 const FILL_FAULT: Fault = { ...EMPTY_FIELDS, fault: 'fill' };
 
-/** What a node has in force; null: it takes none; 'down': it does not answer. */
+/** A node's active faults, null if fault injection is disabled, or 'down' if the node does not respond. */
 type ActiveFaults = readonly Fault[] | null | 'down';
 
 describe('CLI fault injection commands', () => {
@@ -33,7 +33,7 @@ describe('CLI fault injection commands', () => {
       if (faults === 'down') return new ConcordError('UNREACHABLE');
       return nodeState(id, faults === null ? {} : { faults });
     };
-    // Every order comes to one fault that names its node.
+    // Every injection request returns one fault that names the receiving node.
     const injectFault = ({ options }: RecordedRequest) => ({ faults: [partitionFrom(`of ${options?.node}`)] });
     const healed = () => ({ faults: [] });
     cluster = new FakeCluster({
@@ -50,7 +50,7 @@ describe('CLI fault injection commands', () => {
     return executeLine(line, createContext(cluster, supervisor), new AbortController().signal);
   }
 
-  /** The orders that a line came to. */
+  /** Runs a command line and returns the fault requests that it sent. */
   async function sentRequests(line: string): Promise<unknown[]> {
     cluster.requests.splice(0);
     const { error } = await run(line);

@@ -1,4 +1,4 @@
-/** The words that look after the bytes of files. */
+/** Tests the CLI commands that verify, repair, scrub and corrupt stored files. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { exitCodeOf } from '../../tui/plain/exit-code.js';

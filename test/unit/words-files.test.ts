@@ -1,4 +1,4 @@
-/** The words about files: what becomes of those of this machine, and of standard input and output. */
+/** Tests how the file commands of the CLI use local files, standard input and standard output. */
 import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
@@ -51,7 +51,10 @@ describe('CLI file commands', () => {
 
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  /** A terminal on a cluster in which each file has `content`; one that throws breaks off there. */
+  /**
+   * Creates a CLI on a fake cluster in which every file has `content`. If `content` throws, the download fails at that
+   * point.
+   */
   function createCli(content: () => Iterable<string>, streams?: RawStreams, versions: readonly FileVersion[] = []) {
     const puts: { path: string; bytes: string; ifVersion: number | undefined; copies: string | undefined }[] = [];
     const attributes = new Map<string, Pick<DescribedFile, 'contentType' | 'metadata'>>();

@@ -1,4 +1,7 @@
-/** The words of locks: one owner a terminal, what is asked of the cluster, and how replies and losses are shown. */
+/**
+ * Tests the lock commands of the CLI: one lock owner per CLI, the requests sent, and the display of replies and lost
+ * locks.
+ */
 import { PassThrough, Writable } from 'node:stream';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
@@ -20,7 +23,7 @@ import {
   runLine,
 } from './terminal-fakes.js';
 
-/** What a reply says of where it was served. */
+/** The response metadata that a reply must contain. */
 const RESPONSE_METADATA = { node: 'n1', group: 'c', term: 3, index: 118, ms: 2 };
 
 describe('`acquire` command', () => {
@@ -180,7 +183,7 @@ describe('lock inspection commands', () => {
     const context = createContext(cluster);
     expect(await runForResult(context, 'locks')).to.deep.equal([
       { lock: 'build', mode: 'x', holders: 1, queue: 2, lastToken: 118, sessions: [14], clients: ['ci'] },
-      // The session 17 has ended since.
+      // Session 17 has ended in the meantime.
       { lock: 'docs', mode: 's', holders: 2, queue: 0, lastToken: 90, sessions: [14, 17], clients: ['ci', null] },
     ]);
     await runForResult(context, 'locks b* @n2');
@@ -419,7 +422,7 @@ describe('lock loss notification in the CLI', () => {
   });
 });
 
-/** A reply as the screen shows it. */
+/** Renders a reply as the TUI shows it. */
 function renderOnScreen(response: Reply): string {
   const look = createTheme({ ascii: false, colour: false });
   return replyRows(response, 100, look)

@@ -1,4 +1,4 @@
-/** The words about members: who comes, who leaves, where shards lie; and that each error says what to do next. */
+/** Tests the membership and placement commands of the CLI, including that each error suggests a next step. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { CommandContext } from '../../tui/session/call.js';
@@ -20,7 +20,7 @@ import {
 
 type MemberRow = [id: string, address: string, incarnation: string, state: string, since: number];
 
-/** A cluster whose members come and go by what it is told, with two shards on whoever is in force. */
+/** A fake cluster with changing membership. Its two shards are placed on all members that are not removed. */
 class FakeMembershipCluster extends FakeCluster {
   readonly states = new Map([
     ['n1', 'member'],
@@ -28,7 +28,7 @@ class FakeMembershipCluster extends FakeCluster {
     ['n3', 'member'],
     ['n7', 'removed'],
   ]);
-  /** Looks at the map until one that leaves is gone. */
+  /** The number of member list queries before a leaving node is removed. */
   pollsUntilRemoved = 2;
 
   constructor(responses: PresetResponses = {}) {
@@ -59,7 +59,7 @@ class FakeMembershipCluster extends FakeCluster {
   }
 }
 
-/** What a line said while it ran. */
+/** Runs a command line and returns its progress messages. */
 async function progressOf(context: CommandContext, line: string): Promise<string[]> {
   const messages: string[] = [];
   await executeLine(line, { ...context, onProgress: (text) => messages.push(text) }, new AbortController().signal);

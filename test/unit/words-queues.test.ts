@@ -1,4 +1,4 @@
-/** The words of work queues: what they ask of the cluster, and what they answer. */
+/** Tests the queue commands of the CLI: the requests that they send and the results that they return. */
 import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -20,7 +20,7 @@ const CONFIGURED = { 'queue.set': SETTINGS, 'queue.find': QUEUE_DETAILS, 'queue.
 const configure = (change: object) => ['queue.configure', [Object.entries(change)]];
 
 describe('CLI queue commands', () => {
-  /** What the cluster was asked by `line`: operation, argument, queue. */
+  /** Runs `line` and returns the operation, argument and queue of each request that it sent. */
   async function sentRequests(line: string, responses: Record<string, unknown>) {
     const cluster = new FakeCluster(responses);
     await runForResult(createContext(cluster), line);

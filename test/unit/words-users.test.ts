@@ -1,4 +1,4 @@
-/** The words about users: what reaches the cluster, and what is shown once. */
+/** Tests how the `user` command shows a new secret. */
 import { expect } from 'chai';
 import { parseSecret } from '../../protocol/secret.js';
 import { renderText } from '../../tui/plain/render.js';

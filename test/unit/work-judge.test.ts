@@ -1,4 +1,4 @@
-/** The judge of work queues: what it takes for explained, and what for a broken promise. */
+/** Tests the simulator's work queue checker: which histories it accepts, and which violate a guarantee. */
 import { expect } from 'chai';
 import {
   checkJobHistory,
@@ -8,7 +8,10 @@ import {
   type WorkerAction,
 } from '../simulation/work-judge.js';
 
-/** A message that was produced at 0, came to Ann at 10 for a second, and was acknowledged at 20. */
+/**
+ * A message that is produced at 0 ms, delivered to Ann at 10 ms with a 1 s visibility timeout, and acknowledged at 20
+ * ms.
+ */
 const message: ProduceRecord = {
   queue: 'jobs',
   body: 'a',

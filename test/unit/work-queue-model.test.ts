@@ -1,4 +1,4 @@
-/** Work queues against their model. Whatever happens, a replica made from a cut agrees. */
+/** Tests work queues against a reference model, and that a replica restored from a checkpoint has identical state. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
@@ -81,7 +81,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
 
-/** What workers do that die all the time. */
+/** Generates steps in which workers die frequently. */
 const workerDeathStep: fc.Arbitrary<Step> = fc.oneof(
   {
     weight: 3,
@@ -126,20 +126,20 @@ const workerDeathStep: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
 );
 
-/** What a wall clock shows when the cluster is founded. */
+/** The wall-clock time at which the cluster is bootstrapped. */
 const EPOCH = 1_700_000_000_000;
 
-/** A shard, another one that was made from its last cut, and the model. */
+/** Runs each step on a shard, on a replica restored from the shard's last checkpoint, and on the model. */
 class ModelHarness {
   readonly model = new WorkQueueModel();
   readonly #tables = new StrictTables();
   readonly #replica = new TestReplica(createShardMachine('s0', this.#tables));
   #copy: TestReplica | undefined;
   readonly #lanes = new Map<number, number>();
-  /** Receipts that workers were given. */
+  /** The receipts of all deliveries so far. */
   #receipts: (readonly [queue: string, id: number, delivery: number])[] = [];
 
-  /** The group is told the date for the first time: all members know the rules that came with dates. */
+  /** Applies the first timestamp entry, which switches the shard to the rules that depend on wall-clock time. */
   enableTimestamps(): void {
     this.model.hasTimestamps = true;
     this.#apply(encodeTimestampEntry(EPOCH + this.model.wallTime, false));
@@ -202,7 +202,7 @@ class ModelHarness {
         this.#advance(current.ms, 0);
         break;
       case 'stop':
-        // Before dates nobody knows how long the cluster was stopped.
+        // Without timestamp entries, the shard cannot know how long the cluster was down.
         this.#advance(1, model.hasTimestamps ? current.ms : 0);
         break;
       case 'confirm':
@@ -222,7 +222,7 @@ class ModelHarness {
     this.check();
   }
 
-  /** @throws AssertionError when anything is not as it should be */
+  /** Asserts that the shard's messages and next deadline match the model. */
   check(): void {
     const { model } = this;
     for (const name of QUEUES) {
@@ -254,7 +254,7 @@ class ModelHarness {
     expect(this.#replica.machine.deadline(), 'an early deadline is harmless').to.be.at.most(next);
   }
 
-  /** @throws AssertionError when the other replica has other rows */
+  /** Asserts that the restored replica has the same rows as the original shard. */
   compareReplicas(): void {
     if (this.#copy !== undefined)
       expect(this.#copy.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
@@ -284,7 +284,7 @@ class ModelHarness {
     else this.#run(sessionId, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
   }
 
-  /** A worker says what has become of a message, whether it still has it or not. */
+  /** Sends a worker's ack, nack, extend or reject for a receipt, which can be stale. */
   #sendWorkerCommand({
     do: action,
     session: sessionId,
@@ -381,7 +381,7 @@ class ModelHarness {
     }
   }
 
-  /** Somebody has received what he waited for; or gives up a command that waits, or whose answer he has not confirmed. */
+  /** Confirms a response that a client waited for, or cancels a command that is waiting or unconfirmed. */
   #confirmOrCancel(action: 'confirm' | 'cancel', pickIndex: number): void {
     const { model } = this;
     const asks =
@@ -425,7 +425,7 @@ class ModelHarness {
     this.#apply(encodeSweepEntry(1000, [sessionId]));
   }
 
-  /** Whoever sends the next command has received the answers to those before. */
+  /** Runs a command on the replicas and the model. A session's next command confirms its earlier responses. */
   #run<N extends OperationName>(
     sessionId: number,
     name: N,
@@ -490,14 +490,14 @@ class ModelHarness {
   }
 }
 
-/** Messages without their bodies. */
+/** Strips the message bodies from a response. */
 function withoutBodies(response: unknown): unknown {
   if (!Array.isArray(response)) return response;
   if (response.length === 2 && Buffer.isBuffer(response[1])) return response[0];
   return response.map(([id, , delivery, failures]) => [id, delivery, failures]);
 }
 
-/** A session ends after it has given up what it had, and its number comes again: nothing of the former one may count. */
+/** A session cancels its delivery and ends, and its ID is reused. No state of the old session must remain. */
 const SESSION_ID_REUSED: Step[] = [
   { do: 'produce', queue: 'done', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
   { do: 'ask', queue: 'done', session: 13, form: 'work', most: 1, wait: 0, visibility: 50 },
@@ -508,7 +508,7 @@ const SESSION_ID_REUSED: Step[] = [
   { do: 'produce', queue: 'jobs', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
 ];
 
-/** Others are given out in place of the taken messages that are purged: they are not left of those. */
+/** Purging in-flight messages delivers others in their place, which must not count as remaining to be purged. */
 const PURGE_THEN_DELIVER: Step[] = [
   { do: 'limit', queue: 'jobs', most: 2, failures: 2 },
   { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 2, wait: 10, visibility: 50 },
@@ -521,7 +521,7 @@ describe('work queues compared with a reference model', () => {
   it('match the model under random operations, as does a replica restored from a checkpoint', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
-        // By the rules of earlier releases, by those of today, and changing over in the middle.
+        // Run under the rules of earlier releases, under the current rules, and with a switch halfway.
         for (const switchAt of [-1, 0, steps.length >> 1]) {
           const harness = new ModelHarness();
           for (const [i, current] of steps.entries()) {

@@ -1,9 +1,15 @@
-/** The plainest work queues there can be: a list of messages that is searched for everything. What it answers the real ones have to answer. */
+/**
+ * A naive reference model of work queues that searches one list of messages. The real queues must give the same
+ * responses.
+ */
 import { backoffDelay, jitterDelay } from '../../node/services/queues/settlement.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const MINUTE = 60_000;
-/** A worker has what it has not confirmed for so long at most, ms; and one that comes back unconfirmed so often counts as confirmed. */
+/**
+ * `ms`: how long a worker can hold an unconfirmed delivery. `most`: unconfirmed returns after which a delivery counts
+ * as confirmed.
+ */
 const UNCONFIRMED = { ms: 30_000, most: 20 };
 export const QUEUES = ['jobs', 'done'];
 export type ModelMessageState = 'ready' | 'delayed' | 'taken' | 'lent' | 'dead';
@@ -12,28 +18,32 @@ export interface ModelMessage {
   readonly queue: string;
   readonly id: number;
   readonly priority: number;
-  /** It comes again and again. */
+  /** Repeat interval in ms, or 0 if the message is not recurring. */
   readonly every: number;
   state: ModelMessageState;
   deliveries: number;
   failures: number;
-  /** When it changes by itself: counted time while somebody has it, a date otherwise. */
+  /**
+   * When the state changes automatically: in cluster time while the message is in flight, otherwise in wall-clock time.
+   */
   due: number;
-  /** When it goes, a date; of one that comes again, after how long. */
+  /** Expiry as a wall-clock time. For a recurring message, the lifetime of each occurrence. */
   expiry: number;
   holder: number;
-  /** Its worker has yet to confirm it. */
+  /** The worker has not yet confirmed the delivery. */
   isUnconfirmed: boolean;
-  /** How often it came back so. */
+  /** How often the message returned without its delivery being confirmed. */
   unconfirmedReturns: number;
-  /** It came back from a worker that died: how long it is to be alone with the next one, 0: it need not; and whether it waits for that. */
+  /**
+   * After a worker's death: the quarantine duration (0 if none), and whether the message is waiting for an idle worker.
+   */
   quarantine_ms: number;
   awaitsIdleWorker: boolean;
-  /** Until then its worker gets nothing else, counted time; 0: it may. */
+  /** Cluster time until which the message's worker gets no other message, or 0 if there is no such restriction. */
   isolatedUntil: number;
 }
 
-/** What a command asked for, and what it was given and has not confirmed. */
+/** A consume command, with the deliveries that it received and has not confirmed. */
 export interface ConsumeRequest {
   readonly queue: string;
   readonly session: number;
@@ -46,25 +56,24 @@ export interface ConsumeRequest {
   delivered: (readonly [job: ModelMessage, delivery: number])[];
 }
 
-/** All queues. */
 export class WorkQueueModel {
   jobs: ModelMessage[] = [];
   waiters: ConsumeRequest[] = [];
   unconfirmed: ConsumeRequest[] = [];
   settled: unknown[] = [];
-  /** Counted, and as a date, which may be ahead. */
+  /** Cluster time, and wall-clock time, which can be ahead. */
   time = 0;
   wallTime = 0;
-  /** The rules hold that came with dates. */
+  /** Whether the rules that were introduced with timestamp entries apply. */
   hasTimestamps = false;
-  /** Sessions that need not be careful any more, and those that have less than before. */
+  /** Sessions whose quarantine has ended, and sessions with fewer messages in flight than before. */
   #released = new Set<number>();
   #lightened = new Set<number>();
-  /** How many may be taken, and how often a message may fail. */
+  /** Per queue: the concurrency limit, and the maximum number of failures of a message. */
   readonly limits = new Map(QUEUES.map((queue) => [queue, { most: NEVER, failures: 5 }]));
   readonly #lastIds = new Map(QUEUES.map((queue) => [queue, 0]));
   readonly #dedupIds = new Map<string, { id: number; until: number; old: boolean }>();
-  /** Those that come again and again, by name. */
+  /** Recurring messages by queue and deduplication ID. */
   readonly #recurring = new Map<string, ModelMessage>();
 
   inStates(queue: string, ...states: ModelMessageState[]): ModelMessage[] {
@@ -105,23 +114,26 @@ export class WorkQueueModel {
     this.jobs.push(job);
     if (name !== '' && every > 0) {
       this.#recurring.set(key, job);
-      // Before dates there was one place for a name, whatever it stood for.
+      // Before timestamp entries, recurring and ordinary messages shared one slot per deduplication ID.
       if (named?.old) this.#dedupIds.delete(key);
     }
     return [id, false];
   }
 
-  /** How many more may be taken. */
+  /** Returns how many more messages the concurrency limit allows in flight. */
   freeSlots(queue: string): number {
     return (this.limits.get(queue)?.most ?? 0) - this.inStates(queue, 'taken').length;
   }
 
-  /** What a worker has. */
+  /** Returns the messages that a worker has in flight. */
   inFlightOf(session: number): ModelMessage[] {
     return this.jobs.filter(({ state, holder }) => state === 'taken' && holder === session);
   }
 
-  /** Undefined when there is nothing for it, or not yet. `ahead`: so many in line got nothing yet. */
+  /**
+   * Delivers messages to a request, or returns undefined if none are available. `ahead` counts the earlier unserved
+   * waiters.
+   */
   deliver(
     request: ConsumeRequest,
     ahead = this.waiters.filter(({ queue }) => queue === request.queue).length,
@@ -174,7 +186,7 @@ export class WorkQueueModel {
     }
   }
 
-  /** An entry is over: who has less than before may get more. */
+  /** Runs at the end of each log entry, and serves the waiting workers that can now accept more messages. */
   serveFreedWorkers(): void {
     const hasSuspects = this.jobs.some(
       ({ quarantine_ms, unconfirmedReturns }) => quarantine_ms + unconfirmedReturns > 0,
@@ -189,7 +201,7 @@ export class WorkQueueModel {
         this.serve(queue);
   }
 
-  /** Its worker has it no more. */
+  /** Removes a message from its worker. */
   #detachFromWorker(job: ModelMessage): void {
     if (job.state === 'taken') this.#lightened.add(job.holder);
     if (job.isolatedUntil > 0) this.#released.add(job.holder);
@@ -215,7 +227,7 @@ export class WorkQueueModel {
     else this.requeueWithoutExpiry(job, delay ?? backoffDelay(job.queue, job.id, job.failures));
   }
 
-  /** The session of its worker has ended: a failure of what was alone with it. */
+  /** Handles the end of the worker's session, which counts as a failure only if the worker had no other message. */
   onWorkerLost(job: ModelMessage, alone: boolean): void {
     if (!this.hasTimestamps) {
       this.fail(job, 0);
@@ -232,12 +244,12 @@ export class WorkQueueModel {
     else this.requeueWithoutExpiry(job, delay);
   }
 
-  /** Somebody said what became of it, and is alive. */
+  /** Clears the suspicion of a poison message, because a live worker has reported the outcome. */
   clearSuspicion(job: ModelMessage): void {
     Object.assign(job, { unconfirmedReturns: 0, quarantine_ms: 0 });
   }
 
-  /** By a worker that had it: so it was taken in time. */
+  /** Requeues a message that a worker had. The message no longer expires, because it was delivered in time. */
   requeueWithoutExpiry(job: ModelMessage, delay: number): void {
     job.expiry = NEVER;
     this.requeue(job, delay);
@@ -249,7 +261,10 @@ export class WorkQueueModel {
     Object.assign(job, { state: 'dead', due: NEVER, expiry: NEVER, awaitsIdleWorker: false });
   }
 
-  /** [how, last delivery, the job if it is the receipt's] */
+  /**
+   * Returns the receipt's status (0 valid, 1 late, 2 stale, 3 unknown), the last delivery number, and the job if it
+   * matches.
+   */
   checkReceipt(queue: string, id: number, delivery: number): [number, number, ModelMessage?] {
     const job = this.jobs.find((candidate) => candidate.queue === queue && candidate.id === id);
     if (job === undefined) return [id <= (this.#lastIds.get(queue) ?? 0) ? 1 : 3, delivery];
@@ -258,7 +273,7 @@ export class WorkQueueModel {
     return [job.state === 'taken' ? 0 : 1, delivery, job];
   }
 
-  /** Confirmed: what was only lent is gone. */
+  /** Confirms the deliveries of the matching requests. Messages that need no ack are deleted. */
   confirm(matches: (request: ConsumeRequest) => boolean): void {
     for (const request of this.unconfirmed.filter(matches))
       for (const [job, delivery] of request.delivered)
@@ -268,14 +283,20 @@ export class WorkQueueModel {
     this.unconfirmed = this.unconfirmed.filter((request) => !matches(request));
   }
 
-  /** It is back already, if it was long on its way; then it is the worker's again unless that may have no more. */
+  /**
+   * Confirms one delivery. If the message was already requeued, the worker gets it back unless the concurrency limit is
+   * reached.
+   */
   #confirmDelivery(job: ModelMessage, { session, visibility }: ConsumeRequest): void {
     if (job.state !== 'taken' && this.freeSlots(job.queue) <= 0) return;
     if (job.state !== 'taken') job.holder = session;
     Object.assign(job, { state: 'taken', isUnconfirmed: false, due: this.time + visibility });
   }
 
-  /** Given up, or over with its session: those who only wait are gone, and what was given comes back. */
+  /**
+   * Cancels the matching requests, or ends them with their session: removes waiters and requeues unconfirmed
+   * deliveries.
+   */
   cancel(matches: (request: ConsumeRequest) => boolean, isEnd = false): void {
     this.waiters = this.waiters.filter((request) => !matches(request));
     const loans = this.unconfirmed.filter(matches);
@@ -286,7 +307,7 @@ export class WorkQueueModel {
           if (this.jobs.includes(job) && /taken|lent/.test(job.state) && job.deliveries === delivery) this.requeue(job);
   }
 
-  /** Time passes, and the cluster may have been stopped for a while before. */
+  /** Advances time by `ms`, after `downtime_ms` in which only the wall clock advanced. */
   advance(ms: number, downtime_ms = 0): void {
     this.time += ms;
     this.wallTime += ms + downtime_ms;
@@ -317,7 +338,7 @@ export class WorkQueueModel {
   #onDue(job: ModelMessage): void {
     if (job.state === 'taken' && job.isUnconfirmed) {
       this.requeue(job);
-      // Its worker may still say that it came.
+      // The worker can still confirm the delivery.
       job.isUnconfirmed = this.jobs.includes(job);
     } else if (job.state === 'taken') this.fail(job, 0);
     else if (job.state === 'ready') this.drop(job);
@@ -332,5 +353,7 @@ export class WorkQueueModel {
 }
 
 const compare = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
-/** What becomes due at the same time does so by the names of backlogs: the normal priority first, then by digit. */
+/**
+ * Sort key for messages that are due at the same time, by backlog name: normal priority first, then by priority digit.
+ */
 const backlogKeyOf = ({ queue, priority }: ModelMessage) => `${queue}${priority === 4 ? '' : `\u0002${priority}`}`;

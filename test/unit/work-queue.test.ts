@@ -1,4 +1,7 @@
-/** Work queues: a message is one worker's at a time, and gone once that has acknowledged it. Whatever happens to workers, none is lost. */
+/**
+ * Tests work queues: a message is delivered to one worker at a time, removed once acknowledged, and never lost if a
+ * worker fails.
+ */
 import { expect } from 'chai';
 import { createShardMachine } from '../../node/services/machines.js';
 import { backoffDelay } from '../../node/services/queues/settlement.js';
@@ -317,7 +320,7 @@ describe('a work queue', () => {
         if (!isWaiting) recordDeliveries(decodeDeliveries(outcome));
         continue;
       }
-      // The cluster wakes by itself when the next one may go out.
+      // The shard's own deadline triggers the next delivery.
       const [settledWaiters] = servedWaiters(replica.advance(replica.machine.deadline() - replica.time)) as [
         number,
         unknown,
@@ -337,7 +340,9 @@ describe('a work queue', () => {
   });
 
   describe('with message groups', () => {
-    /** The queue, with a word to produce the jobs `a1`, `a2`, ... of the group `a`. */
+    /**
+     * Creates the queue with a `produce` helper. The first letter of a job's name, such as `a1`, is its message group.
+     */
     function createGroupedQueue() {
       const jobs = createQueueShard();
       const produce = (...names: string[]) => {

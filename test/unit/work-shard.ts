@@ -1,4 +1,4 @@
-/** A shard with the queue `jobs`, and what people do with it. */
+/** A shard with the queue `jobs`, and helpers for the commands of producers and workers. */
 import { encodeSweepEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
@@ -9,12 +9,12 @@ import { decode, encode } from '../../protocol/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { responseOf, TestReplica } from './replica.js';
 
-/** Sessions: a producer, and workers. */
+/** Session IDs of one producer and two workers. */
 export const PRODUCER = 11;
 export const ANN = 12;
 export const BEN = 13;
 
-/** What wall clocks show when the group is told them first. */
+/** The wall-clock time in the shard's first timestamp entry. */
 const EPOCH = 1_700_000_000_000;
 
 interface ProduceOptions {
@@ -25,7 +25,7 @@ interface ProduceOptions {
   readonly every_ms?: number;
 }
 
-/** `isOld`: a member may be of a release without dates, so the rules of that release hold. */
+/** If `useOldRules` is true, the shard gets no timestamp entry, as when a member runs an earlier release. */
 export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules = false) {
   const tables = new Tables();
   const counts = new ServiceCounts();
@@ -54,9 +54,12 @@ export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules 
       value: unknown,
       { delay_ms = 0, priority = 4, dedup = '', expire_ms = 0, every_ms = 0 }: ProduceOptions = {},
     ) => ask(PRODUCER, 'queue.produce', [[[encode(value), delay_ms, priority, dedup, expire_ms]], every_ms]),
-    /** [[id, value, delivery, failures]...], which the next command of the session confirms. */
+    /**
+     * `consumeUnconfirmed` returns `[id, value, delivery, failures]` per message. The session's next command confirms
+     * them.
+     */
     ...{ consumeUnconfirmed, confirm },
-    /** The same, received as by the library. */
+    /** Consumes messages and confirms their delivery, as the client library does. */
     consume: (session: number, count = 1, visibility_ms = 0) => {
       const deliveries = consumeUnconfirmed(session, count, visibility_ms);
       confirm(session);
@@ -65,13 +68,13 @@ export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules 
     ack: (session: number, id: number, delivery: number) => ask(session, 'queue.ack', [[[id, delivery]], []]),
     nack: (session: number, id: number, delivery: number, delay_ms: number | null = null, release = false) =>
       ask(session, 'queue.nack', [id, delivery, delay_ms, release]),
-    /** [ready, delayed, taken, dead] */
+    /** Returns the message counts `[ready, delayed, taken, dead]`. */
     states: (name = 'jobs') => {
       const [row] = replica.query('queue.list', [name, '', 1]) as unknown[][];
       return row?.slice(1, 5) ?? [0, 0, 0, 0];
     },
     end: (...sessions: number[]) => replica.apply(encodeSweepEntry(1000, sessions)),
-    /** The cluster stood still for so long. */
+    /** Simulates cluster downtime of `ms`, in which only the wall clock advances. */
     stop: (ms: number) =>
       replica.apply(encodeTimestampEntry(EPOCH + replica.machine.timeline.dateAt(replica.time) - 1000 + ms, false)),
   };
@@ -82,7 +85,7 @@ export function decodeDeliveries(outcome: Outcome | undefined): unknown {
   return Array.isArray(list) ? list.map(([id, body, ...rest]) => [id, decode(body as Buffer), ...rest]) : list;
 }
 
-/** What commands that waited have come to: [session, values]. */
+/** Returns `[session, messages]` for each waiting command that an entry has completed. */
 export function servedWaiters({ settled }: ApplyResult): unknown[] {
   return settled.map(({ session, outcome }) => [session, decodeDeliveries(outcome)]);
 }

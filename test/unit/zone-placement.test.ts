@@ -1,4 +1,7 @@
-/** The planner, the voters of `c` and the file quorum, with zones and with other replication factors. */
+/**
+ * Tests shard placement, the coordination group's voters and the file quorum with zones and different replication
+ * factors.
+ */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { assignReplicas, zoneLimitOf } from '../../node/shards/assignment.js';
@@ -20,7 +23,7 @@ import { anyLayout, bootstrapLayout, NINE_NODES, nodeLoads, plan, replicaMoves }
 
 const RUNS = { numRuns: Number(process.env['ZONE_RUNS'] ?? 40) };
 
-/** `aab-` puts n1 and n2 in zone a and n3 in zone b; n4 has no zone. */
+/** Parses a zone layout: `aab-` puts n1 and n2 in zone a and n3 in zone b, and gives n4 no zone. */
 function parseLayout(zones: string): { nodes: string[]; zoneOf: ZoneLookup } {
   return {
     nodes: NINE_NODES.slice(0, zones.length),

@@ -11,7 +11,7 @@ const RATE_LIMIT = 10;
 const BURST_SECONDS = 2;
 const DRAIN_TIMEOUT_MS = 60_000;
 
-/** A statement about the load, and whether it holds. */
+/** A pass criterion of the load: whether it holds, and its description. */
 export type LoadCheck = readonly [holds: boolean, statement: string];
 
 interface OrderedJob {
@@ -29,13 +29,13 @@ export class JobLoad {
   readonly #stopWorkers = new AbortController();
   #isProducing = true;
   #startedAt = 0;
-  /** By message group: the number of acknowledged jobs, and the job numbers in the order of their delivery. */
+  /** For each message group, the number of jobs produced and the job numbers in delivery order. */
   readonly #groups = new Map<string, { produced: number; readonly delivered: number[] }>();
-  /** The expected result by job ID. */
+  /** The expected result of each job, by job ID. */
   readonly #results = new Map<number, string>();
   readonly #rateLimitedJobs = { produced: new Set<string>(), delivered: [] as string[] };
 
-  /** True if the release of this client has the features. */
+  /** True if the client's release supports message groups, job results, rate limits and schedules. */
   static isSupportedBy(client: Cluster): boolean {
     return 'schedule' in client.queue();
   }
@@ -95,7 +95,8 @@ export class JobLoad {
       });
     }
     this.#startWorker<OrderedJob>(client, 'ordered', async ({ group, n }) => {
-      // Uneven durations: if two jobs of a message group were in flight together, the later one could finish first.
+      // Vary the durations, so that if two jobs of a message group were in flight together, the later could finish
+      // first.
       await sleep(n % 4 === 0 ? 2 * PRODUCE_INTERVAL_MS : 0);
       this.#groups.get(group)?.delivered.push(n);
     });
@@ -167,7 +168,7 @@ export class JobLoad {
     this.#workers.push(working.catch(fail));
   }
 
-  /** Gives up after DRAIN_MS_MAX. The checks then report the jobs that were not delivered. */
+  /** Waits until the queue is empty, for at most `DRAIN_TIMEOUT_MS`. The checks then report any undelivered jobs. */
   async #drain(queue: string): Promise<void> {
     for (const end = performance.now() + DRAIN_TIMEOUT_MS; performance.now() < end; await sleep(PRODUCE_INTERVAL_MS)) {
       const { ready, delayed, taken } = await this.#admin.queue(queue).counts();

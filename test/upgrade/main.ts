@@ -1,6 +1,6 @@
 /**
- * Three nodes of an earlier release are replaced one by one by this one, as node/operating.md says, while programs work: `npm run upgrade -- bb9b011`. An argument
- * is a commit, which is built first, or a folder with a built release.
+ * Tests a rolling upgrade of three nodes from an earlier release to this one, under load and with one rollback:
+ * `npm run upgrade -- bb9b011`. Each argument is a commit, which is built first, or a directory with a built release.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
@@ -17,11 +17,13 @@ import { JobLoad } from './job-load.js';
 import { BasicLoad } from './programs.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
-/** However busy the machine is. */
+/** The timeout is generous, to tolerate a busy machine. */
 const READY_TIMEOUT_MS = 120_000;
 /** The load runs this long in each combination of releases, so that each one elects leaders and applies entries. */
 const STEP_MS = 2000;
-/** How an older release rejects newer entries in the log, or newer rows in a checkpoint, whichever it reads first. */
+/**
+ * Matches the error with which an older release rejects newer log entries or checkpoint rows, whichever it reads first.
+ */
 const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
 const print = (text: string) => void process.stdout.write(`${text}\n`);
 
@@ -30,7 +32,7 @@ function verify(condition: boolean, description: string): void {
   print(`✓ ${description}`);
 }
 
-/** The folder of a built release. */
+/** Returns the directory of a built release. If `release` is a commit, builds it in `workDirectory` first. */
 function buildRelease(release: string, workDirectory: string): string {
   if (existsSync(join(release, 'dist/node/main.js'))) return resolve(release);
   const directory = join(workDirectory, release);
@@ -49,7 +51,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
   const { connect } = (await import(
     pathToFileURL(join(release, 'dist/protocol/client/index.js')).href
   )) as typeof import('../../protocol/client/index.js');
-  // Programs are upgraded before the nodes, or after them.
+  // Use both client versions, because applications can be upgraded before or after the nodes.
   await using oldClient = await connect({ nodes: cluster.addresses, timeout_ms: 30_000 });
   const newClient = await cluster.client();
   const basicLoad = new BasicLoad([oldClient, newClient]);
@@ -85,7 +87,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
   verify(missing === 0 && duplicated === 0, 'each message was dequeued exactly once');
   for (const [holds, statement] of jobChecks) verify(holds, statement);
 
-  // By now the cluster has stored what only this release can read.
+  // By now the cluster has stored data that only this release can read.
   await cluster.stop('n3');
   const { stderr } = await cluster.node('n3').startExpectingExit({ main });
   print(`  ${stderr.trim()}`);

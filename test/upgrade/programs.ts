@@ -1,17 +1,20 @@
-/** Programs that work on a cluster while its nodes are replaced. They use what the first release could do already. */
+/**
+ * A load of enqueues, dequeues and locks that runs while nodes are replaced. It uses only features of the first
+ * release.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 
-/** Between two calls of a kind, ms. */
+/** The delay between two calls of one loop. */
 const CALL_INTERVAL_MS = 10;
 const QUEUES = ['jobs', 'mail', 'ships'];
 
 export interface BasicLoadResult {
   readonly calls: number;
   readonly failures: readonly string[];
-  /** Acknowledged messages that never came out. */
+  /** The number of acknowledged messages that were never dequeued. */
   readonly missing: number;
-  /** Messages that came out twice. */
+  /** The number of messages that were dequeued more than once. */
   readonly duplicated: number;
   readonly longest_ms: number;
 }
@@ -41,7 +44,7 @@ export class BasicLoad {
     );
   }
 
-  /** Ends the work, and takes out what is left. */
+  /** Stops the load, drains the queues, and returns the results. */
   async stop(): Promise<BasicLoadResult> {
     this.#isStopped = true;
     await this.#finished;
@@ -57,7 +60,7 @@ export class BasicLoad {
     };
   }
 
-  /** Resolves false when the queue is empty. */
+  /** Dequeues one message. Resolves with false if the queue is empty. */
   async #dequeue(client: Cluster, n: number): Promise<boolean> {
     const message = await client.queue(QUEUES[n % QUEUES.length]).dequeue();
     if (message !== undefined) this.#dequeued.push(message.body);

@@ -2,15 +2,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 
-/** Longer than a failover, because a schedule runs only once for all the times that it has missed. */
+/** The period is longer than a failover, because a schedule runs only once for all the times that it has missed. */
 const PERIOD_MS = 4000;
 const CRON = `*/${PERIOD_MS / 1000} * * * * *`;
-/** The first schedule uses CRON. The others use intervals, staggered so that some are due during a failover. */
+/** The first schedule uses `CRON`. The others use intervals, staggered so that some are due during a failover. */
 const SCHEDULE_COUNT = 9;
-/** How early or late a run can be. */
+/** How early or late a scheduled run can be. */
 const TOLERANCE_MS = 1000;
 
-/** The wall clock before and after a call, in milliseconds. */
+/** The wall-clock time before and after a call, in ms. */
 interface CallSpan {
   readonly before: number;
   readonly after: number;
@@ -40,7 +40,7 @@ export class ScheduleLoad {
 
   async #startSchedule(i: number): Promise<CallSpan> {
     const queue = this.#queue(i);
-    // Opens the session's lane in this shard, so that the timed call is short.
+    // Make a first call to open the session's lane in this shard, so that the timed call is short.
     await queue.unschedule('tick');
     if (i > 0) {
       await sleep((i * PERIOD_MS) / SCHEDULE_COUNT);
@@ -53,7 +53,7 @@ export class ScheduleLoad {
   }
 
   async #stopSchedule(i: number, start: CallSpan): Promise<{ runs: number; min: number; max: number }> {
-    // Far from any run, the minimum and the maximum are equal, unless a call was slow.
+    // Stop halfway between two runs, so that the expected minimum and maximum are equal unless a call was slow.
     await sleepUntilMidPeriod(start.before);
     const end = await timeCall(() => this.#queue(i).unschedule('tick'));
     return {

@@ -1,4 +1,4 @@
-/** One run of a command: tried until its expectation holds, or its time is over. */
+/** Runs the command of a batch step, and retries it until its expectation is met or its `within` time expires. */
 import { parseCommand } from '../grammar/parse.js';
 import type { ParsedCommand } from '../grammar/words.js';
 import type { CommandContext } from '../session/call.js';
@@ -8,29 +8,25 @@ import type { RunStep } from './batch.js';
 import { type Expectation, fillExpectation, findDifference, type ReplyDifference } from './expectation.js';
 import { fillCommand, type VariableLookup } from './template.js';
 
-/** Time as the runner sees it. */
 export interface BatchClock {
-  /** ms, from any beginning. */
+  /** Current time in ms, from an arbitrary origin. */
   now(): number;
   /** Resolves after `ms`, or as soon as the signal is aborted. */
   sleep(ms: number, signal: AbortSignal): Promise<void>;
 }
 
-/** What came of it. */
 export interface AttemptResult {
   readonly reply: Reply;
   readonly expected: Expectation | null;
-  /** null when the expectation holds. */
   readonly difference: ReplyDifference | null;
-  /** Why it is a miss all the same, or what else there is to say. */
+  /** Why the step failed although its reply matches the expectation, or null. */
   readonly reason: string | null;
   readonly tries: number;
 }
 
-/** Time between two tries, ms. */
 const RETRY_INTERVAL_MS = 25;
 
-/** Runs the command of a step. @throws NoValue */
+/** @throws MissingVariableError if the command or its expectation uses a variable without a value */
 export async function runWithRetries(
   step: RunStep,
   lookup: VariableLookup,
@@ -47,7 +43,7 @@ export async function runWithRetries(
   for (let tries = 1; ; tries++) {
     const { reply, isWrite } = await runOnce(line, withTimeoutCap(context, remaining_ms()), signal);
     const difference = findDifference(expected, reply);
-    // The last try has no time left for an answer: that of the one before tells what is wrong.
+    // The last attempt may have too little time to get a reply, so report the previous attempt's reply instead.
     const isTimeout = difference !== null && reply.error?.code === 'DEADLINE';
     if (reported === undefined || !isTimeout) reported = { reply, difference };
     const finish = (reason: string | null): AttemptResult => ({
@@ -62,14 +58,13 @@ export async function runWithRetries(
           ? null
           : `the expectation was met only after ${formatElapsed(clock.now() - started)}, later than \`within\` allows`,
       );
-    // What may have happened is not done again: the second time would come on top of the first.
+    // Never retry a write whose outcome is unknown, because it could take effect twice.
     if (isWrite && reply.error?.definite === false) return finish(null);
     if (signal.aborted || within_ms === null || remaining_ms() <= RETRY_INTERVAL_MS) return finish(null);
     await clock.sleep(RETRY_INTERVAL_MS, signal);
   }
 }
 
-/** A time for people. */
 export function formatElapsed(ms: number): string {
   if (ms < 100) return `${ms.toFixed(1)} ms`;
   return ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`;
@@ -90,7 +85,7 @@ async function runOnce(
   return { reply: await executeCommand(command, context, signal), isWrite };
 }
 
-/** The context with no more time for a command than is left. */
+/** Returns the context with its command timeout capped at the remaining time. */
 function withTimeoutCap(context: CommandContext, remaining_ms: number): CommandContext {
   const timeout_ms = Math.max(1, Math.min(context.options.timeout_ms, Math.floor(remaining_ms)));
   return { ...context, options: { ...context.options, timeout_ms } };

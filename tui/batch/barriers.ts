@@ -1,19 +1,17 @@
-/** Barriers: all clients that have one come to it before any goes on. Nobody waits for a client that can no longer come. */
+/** Barriers of a batch: a client waits until all clients that use the barrier arrive, or until one no longer can. */
 import { type BatchClient, flattenSteps } from './batch.js';
 
-/** How waiting at a barrier ended: null when all came, else why they cannot. */
+/** Why not all clients can reach a barrier; null if all of them arrived. */
 export type BarrierFailure = string | null;
 
 interface Barrier {
   readonly participants: ReadonlySet<string>;
-  /** Who has come since it last opened. */
+  /** The clients that have arrived since the barrier last opened, each with the callback that resumes it. */
   readonly waiting: Map<string, (failure: BarrierFailure) => void>;
 }
 
-/** The barriers of a batch. */
 export class Barriers {
   readonly #barriers = new Map<string, Barrier>();
-  /** Clients that have not ended. */
   readonly #activeClients: Set<string>;
 
   constructor(clients: readonly BatchClient[]) {
@@ -27,7 +25,7 @@ export class Barriers {
     }
   }
 
-  /** `client` comes to a barrier. Resolves when all have come, or cannot come any more. */
+  /** Resolves when all participants have arrived at the barrier, or when one of them no longer can. */
   arrive(name: string, client: string): Promise<BarrierFailure> {
     const barrier = this.#barriers.get(name);
     if (barrier === undefined) return Promise.resolve(`unknown barrier ${name}`);
@@ -37,13 +35,11 @@ export class Barriers {
     return opened;
   }
 
-  /** `client` has ended: it comes to no barrier any more. */
   markFinished(client: string): void {
     this.#activeClients.delete(client);
     this.#breakUnreachable();
   }
 
-  /** Lets everybody go who waits. */
   breakAll(reason: string): void {
     for (const barrier of this.#barriers.values()) release(barrier, reason);
   }

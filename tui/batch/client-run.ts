@@ -1,4 +1,4 @@
-/** One client of a batch while it runs. */
+/** Runs the steps of one client of a batch, and keeps its variables. */
 import type { CommandContext } from '../session/call.js';
 import { estimateBytes } from '../session/output.js';
 import type { Reply } from '../session/reply.js';
@@ -10,41 +10,36 @@ import { getReplyField } from './fields.js';
 import { BATCH_LIMITS } from './limits.js';
 import { fillText, MissingVariableError, parseTemplate, type VariableLookup } from './template.js';
 
-/** What a client runs in. */
 export interface ClientEnvironment {
   context(client: string): CommandContext;
-  /** Cuts a client off; its next command is that of a new one. */
   vanish(client: string): void;
   report(stepResult: StepResult): void;
   readonly clock: BatchClock;
   readonly barriers: Barriers;
-  /** Go on after a miss. */
   readonly goesOn: boolean;
 }
 
-/** Where in its repeats a step stands. */
+/** A step's position within the repeats that enclose it. */
 interface Iteration {
-  /** The count of the innermost repeat, or null outside of any. */
+  /** The counter of the innermost repeat, or null outside any repeat. */
   readonly repeatCounter: number | null;
-  /** The last time for this step: all repeats around it are in their last turn. */
+  /** True if the step will not run again, because every enclosing repeat is in its last iteration. */
   readonly isLast: boolean;
   readonly signal: AbortSignal;
 }
 
-/** What is known of a step that ran and will run again. */
 interface StepTally {
   readonly runs: number;
   readonly ms: number;
-  /** As it would be reported if it did not run again. */
+  /** The result to report if the step does not run again. */
   readonly stepResult: StepResult;
 }
 
-/** Runs the steps of one client. */
 export class ClientRunner {
   readonly #client: BatchClient;
   readonly #env: ClientEnvironment;
   readonly #variables: ClientVariables;
-  /** Steps inside repeats that have not had their last turn: each is reported once. */
+  /** Repeated steps whose last iteration is still to come. Each is reported once, with its totals. */
   readonly #tallies = new Map<LeafStep, StepTally>();
 
   constructor(client: BatchClient, env: ClientEnvironment) {
@@ -53,19 +48,19 @@ export class ClientRunner {
     this.#variables = new ClientVariables(client.variables);
   }
 
-  /** Runs its steps up to a miss, or until the signal is aborted. */
+  /** Runs the client's steps until one fails or the signal is aborted. */
   async runSteps(signal: AbortSignal): Promise<void> {
     await this.#runList(this.#client.steps, { repeatCounter: null, isLast: true, signal });
     this.#reportTallies();
   }
 
-  /** Runs the steps at its end: each of them, whatever became of the one before. */
+  /** Runs every step of the client's `finally` list, even if an earlier one fails. */
   async runFinally(signal: AbortSignal): Promise<void> {
     for (const step of this.#client.finally) await this.#runStep(step, { repeatCounter: null, isLast: true, signal });
     this.#reportTallies();
   }
 
-  /** Resolves false when nothing of this client is to follow. */
+  /** Resolves to false if the client must stop. */
   async #runList(steps: readonly BatchStep[], iteration: Iteration): Promise<boolean> {
     for (const step of steps) if (!(await this.#runStep(step, iteration))) return false;
     return true;
@@ -106,7 +101,7 @@ export class ClientRunner {
       const commandContext = context(step.as ?? this.#client.name);
       attempted = await runWithRetries(step, lookup, commandContext, clock, iteration.signal);
     } catch (error) {
-      // A capture that was skipped: only steps of `finally` can meet it.
+      // The step that captures the variable was skipped. Only `finally` steps can get this error.
       if (error instanceof MissingVariableError) return true;
       throw error;
     }
@@ -121,7 +116,7 @@ export class ClientRunner {
     );
   }
 
-  /** Runs a step that sends no command. */
+  /** Runs a step that sends no command: `barrier`, `sleep` or `vanish`. */
   async #runDirective(step: Exclude<LeafStep, RunStep>, iteration: Iteration): Promise<boolean> {
     if (iteration.signal.aborted) return false;
     const { barriers, clock } = this.#env;
@@ -148,7 +143,7 @@ export class ClientRunner {
     return finish(`vanish ${step.client}`, true);
   }
 
-  /** Notes a run of a step, and reports the step if this was its last. Returns whether the client goes on. */
+  /** Records one run of a step, and reports the step after its last run. Returns false if the client must stop. */
   #recordRun(
     step: LeafStep,
     iteration: Iteration,
@@ -175,10 +170,9 @@ export class ClientRunner {
   }
 }
 
-/** Nothing was expected, and nothing is to be said. */
+/** Result fields of a step that has no expectation and no failure reason. */
 const EMPTY_RESULT = { expected: null, difference: null, reason: null, lastRunAttempts: 1 } as const;
 
-/** The variables of a client. */
 class ClientVariables {
   readonly #predefined: ReadonlyMap<string, unknown>;
   readonly #captured = new Map<string, unknown>();
@@ -187,7 +181,6 @@ class ClientVariables {
     this.#predefined = predefined;
   }
 
-  /** Looks a variable up; `i` is the count of the innermost repeat. */
   createLookup(repeatCounter: number | null): VariableLookup {
     return (name) => {
       if (name === 'i' && repeatCounter !== null) return repeatCounter;
@@ -195,7 +188,7 @@ class ClientVariables {
     };
   }
 
-  /** Takes what a step captures of its reply. Returns what is wrong, or null. */
+  /** Stores the reply fields that a step captures. Returns an error message, or null on success. */
   capture(step: RunStep, reply: Reply, lookup: VariableLookup): string | null {
     for (const [name, path] of step.capture) {
       const field = String(fillText(parseTemplate(path), lookup));

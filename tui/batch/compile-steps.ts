@@ -1,4 +1,4 @@
-/** The steps of one client, compiled in the order in which they run: so it is known which variables each of them has. */
+/** Compiles the steps of one client in execution order, so that the variables available to each step are known. */
 import type { BatchClient, BatchStep, Repetition, RunStep } from './batch.js';
 import type { Expectation } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -16,20 +16,16 @@ import {
   TemplateSyntaxError,
 } from './template.js';
 
-/** What a client's steps are compiled in. */
 export interface StepCompilerContext {
   readonly quantities: QuantityReader;
-  /** All clients. */
   readonly clientNames: readonly string[];
-  /** The client, the first of its copies. */
+  /** The name of the client, or of its first copy if it has a `readCount`. */
   readonly clientName: string;
   readonly source: BatchSource;
   readonly errors: BatchErrors;
-  /** Steps are missing, and with them what they captured. */
   readonly hasDroppedSteps: boolean;
 }
 
-/** The steps of a client and those at its end. */
 export function compileSteps(
   raw: RawClient,
   path: ValuePath,
@@ -43,19 +39,18 @@ export function compileSteps(
   };
 }
 
-/** Where a step stands. */
+/** What a step inherits from the steps that enclose it. */
 interface StepScope {
   readonly depth: number;
-  /** Inside a repeat: `${i}` is known. */
+  /** True inside a repeat, where `${i}` is defined. */
   readonly inRepeat: boolean;
   readonly as: string | null;
-  /** Among the steps of `finally`. */
   readonly inFinally: boolean;
 }
 
 const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, as: null, inFinally: false };
 
-/** Texts that stand in for a captured value while a command is checked: one of them fits wherever a captured value may. */
+/** Substitutes for captured variables during validation. Wherever a captured value is allowed, one is valid. */
 const SAMPLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
 
 class StepCompiler {
@@ -109,7 +104,7 @@ class StepCompiler {
     const repeat = this.#compileRepeat(raw, path);
     const inRepeat = scope.inRepeat || repeat !== null;
     const expect: Expectation | null = raw.expect === undefined ? null : (raw.expect as Expectation);
-    // A plain text is a step by itself: it has no key `run`.
+    // A step that is written as a plain string has no `run` key.
     const commandPath = source.has([...path, 'run']) ? [...path, 'run'] : path;
     const step: RunStep = {
       kind: 'run',
@@ -123,7 +118,7 @@ class StepCompiler {
       repeat,
     };
     if (expect !== null) this.#checkNestedTemplates(expect, [...path, 'expect'], inRepeat);
-    // All fields first: none of them can be found by what is captured beside it.
+    // Check all field paths first, because a path cannot use a variable that the same step captures.
     for (const [name, field] of step.capture) this.#compileTemplate(field, [...path, 'capture', name], inRepeat);
     for (const [name] of step.capture) this.#declareCapture(name, [...path, 'capture', name]);
     return step;
@@ -143,7 +138,6 @@ class StepCompiler {
     return { times, pace_ms: raw.pace === undefined ? 0 : quantities.readDuration_ms(raw.pace, [...path, 'pace']) };
   }
 
-  /** The name of a client; null when none is given. */
   #checkClient(name: string | undefined, path: ValuePath): string | null {
     const { clientNames, source, errors } = this.#context;
     if (name !== undefined && !clientNames.includes(name)) {
@@ -176,7 +170,7 @@ class StepCompiler {
     return command;
   }
 
-  /** What is wrong with a command, whatever the values that are captured; its position is one in the template. */
+  /** Returns a command's error if no sample values make it valid. The error's position refers to the template. */
   #findProblem(command: Template): CommandProblem | null {
     const { quantities, clientName } = this.#context;
     const values = new Map<string, unknown>([...quantities.variables, ['i', 1], ['client', clientName], ['index', 1]]);
@@ -191,7 +185,7 @@ class StepCompiler {
     return first;
   }
 
-  /** The template in a text, all of its variables known; null after a mistake. */
+  /** Parses a template and checks that its variables are defined. Returns null after recording an error. */
   #compileTemplate(text: string, path: ValuePath, inRepeat: boolean): Template | null {
     const { quantities, source, errors, hasDroppedSteps } = this.#context;
     let parsed: Template;
@@ -219,12 +213,11 @@ class StepCompiler {
     return unknown.length === 0 ? parsed : null;
   }
 
-  /** Checks the variables of every text in a value. */
   #checkNestedTemplates(value: unknown, path: ValuePath, inRepeat: boolean): void {
     if (typeof value === 'string') this.#compileTemplate(value, path, inRepeat);
     else if (value instanceof Object)
       for (const [key, child] of Object.entries(value)) {
-        // The short forms of an expectation, a value or a pattern by itself, have no key of their own.
+        // The short forms of an expectation (a bare value or pattern) have no key in the source file.
         const childPath = [...path, Array.isArray(value) ? Number(key) : key];
         this.#checkNestedTemplates(child, this.#context.source.has(childPath) ? childPath : path, inRepeat);
       }
@@ -237,7 +230,6 @@ const EXIT_NOT_ALLOWED: CommandProblem = {
   position: 0,
 };
 
-/** Every way to give these variables one of the stand-ins each; of many variables, the first ways. */
 function combineSamples(names: readonly string[]): Map<string, unknown>[] {
   let combinations = [new Map<string, unknown>()];
   for (const name of names)
@@ -247,5 +239,5 @@ function combineSamples(names: readonly string[]): Map<string, unknown>[] {
   return combinations;
 }
 
-/** Ways that are tried: all that five variables have. */
+/** Enough to try every combination of sample values for five variables. */
 const COMBINATIONS_MAX = SAMPLE_VALUES.length ** 5;

@@ -1,4 +1,4 @@
-/** A batch as it is written into one that can be run: names resolved, quantities read, every command parsed, every mistake noted. */
+/** Compiles a parsed batch file: resolves names, reads quantities, validates commands and records every error. */
 import { dirname, resolve } from 'node:path';
 import { isAddress } from '../../protocol/address.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -20,19 +20,17 @@ import type { RawBatch, RawClient } from './schema.js';
 import type { BatchErrors, BatchSource, ValuePath } from './source.js';
 import { didYouMean } from './source.js';
 
-/** Where the batch comes from, and what is told besides. */
 export interface CompileContext {
   readonly file: string;
-  /** Its name when it says none. */
   readonly defaultName: string;
   readonly source: BatchSource;
   readonly overrides: ReadonlyMap<string, unknown>;
   readonly errors: BatchErrors;
-  /** Steps were left out that are wrong in their shape: what they captured is not known. */
+  /** True if invalid steps were dropped, so that the variables that they capture are unknown. */
   readonly hasDroppedSteps: boolean;
 }
 
-/** The batch; to be run only when no mistakes were noted. */
+/** The returned batch must be run only if no errors were recorded. */
 export function compileBatch(raw: RawBatch, context: CompileContext): Batch {
   const quantities = new QuantityReader(compileVariables(raw, context), context.source, context.errors);
   const clients = compileClients(raw, quantities, context);
@@ -67,7 +65,7 @@ function compileVariables(
   raw: RawBatch,
   { file, source, overrides, errors }: CompileContext,
 ): ReadonlyMap<string, unknown> {
-  // Not a name that is taken: batches may have one of their own.
+  // `folder` is not a reserved name: a batch can override it in `vars`.
   const variables = new Map<string, unknown>([['folder', dirname(resolve(file))], ...(raw.vars ?? [])]);
   for (const name of variables.keys())
     if (BUILT_IN_VARIABLES.includes(name))
@@ -102,7 +100,7 @@ function compileTarget(raw: RawBatch, { source, errors }: CompileContext): Batch
   return { kind: 'connect', addresses };
 }
 
-/** A client as it is written, with its place. */
+/** A client as written in the batch file, with its path there and the names of its copies. */
 interface DeclaredClient {
   readonly raw: RawClient;
   readonly path: ValuePath;
@@ -193,7 +191,7 @@ function countRuns(steps: readonly BatchStep[]): number {
   }, 0);
 }
 
-/** A barrier that one client alone comes to waits for nobody: it was meant to be another's, too. */
+/** Reports barriers that only one client uses. They would never block, so the name is probably misspelled. */
 function checkBarriers(clients: readonly BatchClient[], errors: BatchErrors): void {
   const usages = new Map<string, { readonly barrier: BarrierStep; readonly clients: Set<string> }>();
   for (const client of clients) {

@@ -1,26 +1,21 @@
-/** Two values as readable JSON, and the lines in which they differ. */
+/** Formats the expected and actual values of a failed step as a line diff of readable JSON. */
 import { escapeHidden } from '../grammar/write.js';
 import { truncate } from '../spelling.js';
 import { Phrase, type ReplyDifference } from './expectation.js';
 
-/** A line of a difference: of the expected value, of the one that came, or of both. */
+/** A diff line, marked '-' if only the expected value has it, '+' if only the actual value has it, else ' '. */
 export interface DiffLine {
   readonly mark: '-' | '+' | ' ';
   readonly text: string;
 }
 
-/** Lines of each value that are compared; what comes after is cut. */
 const COMPARED_LINES_MAX = 400;
-/** Lines that are shown. */
 const SHOWN_LINES_MAX = 60;
-/** Lines that are the same are shown so far around those that differ. */
 const CONTEXT_LINES = 2;
-/** Letters of a line. */
 export const DIFF_LINE_LENGTH_MAX = 160;
-/** Letters of a value that stands on one line. */
+/** Values whose JSON has at most this many characters are printed on one line. */
 const INLINE_LENGTH_MAX = 60;
 
-/** What was expected and what came, line by line. */
 export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLine[] {
   const isPhrase = expected instanceof Phrase || actual instanceof Phrase;
   const isOneLine = isPhrase || [expected, actual].every((value) => JSON.stringify(value).length <= INLINE_LENGTH_MAX);
@@ -36,7 +31,7 @@ export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLi
   return omitted <= 0 ? shown : [...shown.slice(0, SHOWN_LINES_MAX), { mark: ' ', text: `… ${omitted} more lines` }];
 }
 
-/** A value as JSON for people, bytes as they are typed; a phrase as it is. */
+/** Formats a value as readable JSON with bytes in `hex:` notation. A `Phrase` is printed verbatim. */
 function formatValue(value: unknown, isOneLine: boolean): string[] {
   if (value instanceof Phrase) return [escapeHidden(value.text)];
   if (isOneLine)
@@ -44,7 +39,6 @@ function formatValue(value: unknown, isOneLine: boolean): string[] {
   return JSON.stringify(bytesToHex(value), null, 2).split('\n').map(escapeHidden);
 }
 
-/** Bytes of the JSON form as `hex:`. */
 function bytesToHex(value: unknown): unknown {
   if (value === null || typeof value !== 'object') return value;
   if (Array.isArray(value)) return value.map(bytesToHex);
@@ -55,7 +49,7 @@ function bytesToHex(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, child]) => [key, bytesToHex(child)]));
 }
 
-/** Two single lines, each cut to the part in which they differ. */
+/** Diffs two single lines. Long lines are trimmed to start shortly before their first difference. */
 function diffSingleLine([left = '']: string[], [right = '']: string[]): DiffLine[] {
   let commonLength = 0;
   while (commonLength < Math.min(left.length, right.length) && left[commonLength] === right[commonLength])
@@ -69,10 +63,9 @@ function diffSingleLine([left = '']: string[], [right = '']: string[]): DiffLine
   ];
 }
 
-/** Letters shown before the first that differs. */
 const LEADING_CONTEXT_LENGTH = 20;
 
-/** The lines of both by their longest common subsequence. */
+/** Diffs two lists of lines by their longest common subsequence. */
 function diffMultiline(left: readonly string[], right: readonly string[]): DiffLine[] {
   const width = right.length + 1;
   const common = new Uint16Array((left.length + 1) * width);
@@ -100,7 +93,6 @@ function diffMultiline(left: readonly string[], right: readonly string[]): DiffL
   return lines;
 }
 
-/** Without the stretches in which nothing differs. */
 function collapseUnchanged(lines: readonly DiffLine[]): DiffLine[] {
   const isNear = lines.map((_, index) =>
     lines.slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1).some((line) => line.mark !== ' '),

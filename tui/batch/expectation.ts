@@ -1,4 +1,4 @@
-/** What a step expects of its reply, and what is different where the reply is not like that. */
+/** Compares the reply to a batch step with the step's expectation. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { formatValue } from '../grammar/write.js';
@@ -7,33 +7,32 @@ import { getReplyField, resultToJson } from './fields.js';
 import { fillText, parseTemplate, parseTypedValue, type VariableLookup } from './template.js';
 import { coerceToNumber } from './yaml-numbers.js';
 
-/** Conditions on one reply: all that are given have to hold. Without `error` the command has to succeed. */
+/** Conditions on a reply, all of which must hold. Unless `error` is set, the command must also succeed. */
 export interface Expectation {
-  /** It fails with this code, or one of these. */
+  /** The command must fail with this error code, or with one of these codes. */
   readonly error?: ErrorCode | readonly ErrorCode[] | undefined;
-  /** true: what was asked for is not there (an empty queue), or the list has no rows. false: it is, or has some. */
+  /** Whether the reply must be empty: nothing was found (as in an empty queue), or the list has no rows. */
   readonly empty?: boolean | undefined;
-  /** What the conditions below look at; else `result`. */
+  /** Path of the reply field that the comparisons apply to. Default: `result`. */
   readonly field?: string | undefined;
   readonly equals?: unknown;
   readonly not?: unknown;
-  /** A pattern `/.../`, for texts; any other value is matched as it is written. */
+  /** A regular expression `/.../`. A value that is not a string is matched in its printed form. */
   readonly match?: string | undefined;
   readonly in?: readonly unknown[] | undefined;
   readonly above?: number | string | undefined;
   readonly below?: number | string | undefined;
-  /** Each of these, too. */
+  /** Further expectations, all of which must also hold. */
   readonly all?: readonly Expectation[] | undefined;
 }
 
-/** How a reply differs: two values to be compared. `field` is what they are the values of. */
 export interface ReplyDifference {
   readonly field: string;
   readonly expected: unknown;
   readonly actual: unknown;
 }
 
-/** A condition in words, where there is no single value to expect. */
+/** A textual description that replaces a value in a diff, such as "above 5". */
 export class Phrase {
   readonly text: string;
 
@@ -42,7 +41,7 @@ export class Phrase {
   }
 }
 
-/** The expectation with its variables filled in. @throws NoValue */
+/** Substitutes variables in an expectation. @throws MissingVariableError */
 export function fillExpectation(expectation: Expectation, lookup: VariableLookup): Expectation {
   const fill = (value: unknown) => fillValue(value, lookup);
   const filled = Object.entries(expectation).map(([name, value]) => {
@@ -53,7 +52,7 @@ export function fillExpectation(expectation: Expectation, lookup: VariableLookup
   return Object.fromEntries(filled) as Expectation;
 }
 
-/** The first difference between what is expected (null: success) and the reply, or null. */
+/** Returns the first difference between a reply and its expectation, or null. A null expectation means success. */
 export function findDifference(expectation: Expectation | null, reply: Reply): ReplyDifference | null {
   const { error } = expectation ?? {};
   if (error !== undefined) {
@@ -68,21 +67,20 @@ export function findDifference(expectation: Expectation | null, reply: Reply): R
   return expectation === null ? checkHealth(reply) : checkConditions(expectation, reply);
 }
 
-/** The pattern that a text `/.../flags` is. @throws SyntaxError */
+/** @throws SyntaxError unless the text is a valid regular expression of the form `/.../flags` */
 export function parsePattern(text: string): RegExp {
   const [, source, flags] = PATTERN.exec(text) ?? [];
   if (source === undefined) throw new SyntaxError('expected a regular expression between slashes, such as /^job-/');
   return new RegExp(source, flags);
 }
 
-/** True for a text that is written as a pattern. */
 export function isPattern(text: string): boolean {
   return PATTERN.test(text);
 }
 
 const PATTERN = /^\/(.+)\/([imsu]*)$/s;
 
-/** `health` answers, and its answer may be that nothing is well: from the shell that is a failure, so here, too. */
+/** `health` succeeds even if the cluster is unhealthy. The CLI treats that as a failure, and so does a batch. */
 function checkHealth(reply: Reply): ReplyDifference | null {
   const { result } = reply;
   if (!(result instanceof Object && 'healthy' in result && result.healthy === false)) return null;
@@ -114,7 +112,7 @@ const OPERATORS = ['equals', 'not', 'match', 'in', 'above', 'below'] as const;
 const PREDICATES: { readonly [O in (typeof OPERATORS)[number]]: (actual: unknown, operand: unknown) => boolean } = {
   equals: isEqual,
   not: (actual, operand) => actual !== undefined && !isEqual(actual, operand),
-  // No value is no text: `/^n/` is not to find a leader where there is none, for `null` begins with an n.
+  // Null never matches. Otherwise `/^n/` would accept a missing leader, because "null" starts with n.
   match: (actual, operand) =>
     actual !== undefined &&
     actual !== null &&
@@ -146,7 +144,6 @@ function describeCondition(name: (typeof OPERATORS)[number], operand: unknown): 
   return `${name} ${formatValue(operand)}`;
 }
 
-/** What is expected, for a reply that failed. */
 function describeExpectation(expectation: Expectation | null): unknown {
   if (expectation === null) return new Phrase('success');
   if (Object.hasOwn(expectation, 'equals') && expectation.field === undefined) return expectation.equals;
@@ -165,7 +162,7 @@ function describeResult(reply: Reply): unknown {
   return reply.found === false ? new Phrase('nothing') : resultToJson(reply);
 }
 
-/** Variables filled in wherever texts stand in a value; bytes typed as `hex:` as the JSON of replies has them. */
+/** Substitutes variables in every string of a value, and converts `hex:` strings to the JSON form of bytes. */
 function fillValue(value: unknown, lookup: VariableLookup): unknown {
   if (typeof value === 'string') {
     const filled = fillText(parseTemplate(value), lookup);

@@ -1,12 +1,10 @@
-/** Fields of a reply by their path, as `--json` shows them: `result.id`, `result.s0.leader`, `error.details.leader`, `ms`. */
+/** Looks up reply fields by their path in the `--json` output, such as `result.id` or `error.details.leader`. */
 import { findClosestName } from '../grammar/nearest.js';
 import { toJson } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 
-/** Every path begins with one of these keys of a reply. */
 const ROOT_KEYS = ['command', 'ok', 'result', 'error', 'node', 'group', 'term', 'index', 'ms', 'found'];
 
-/** What is wrong with a path, or null. */
 export function findFieldPathError(path: string): string | null {
   const [root = '', ...rest] = path.split('.');
   if (ROOT_KEYS.includes(root) && rest.every((segment) => segment !== '')) return null;
@@ -15,8 +13,8 @@ export function findFieldPathError(path: string): string | null {
 }
 
 /**
- * The value at `path`; undefined when there is none. A step into a list is an index, `length`, or the text in the first column of a row:
- * `result.s0.leader` of `groups`, `result.n1.state` of `nodes`.
+ * Returns the value at `path`, or undefined. In a list, a path segment is an index, `length`, or the text in a row's
+ * first column, as in `result.s0.leader` for `groups` and `result.n1.state` for `nodes`.
  */
 export function getReplyField(reply: Reply, path: string): unknown {
   let value: unknown = replyToJson(reply);
@@ -24,7 +22,6 @@ export function getReplyField(reply: Reply, path: string): unknown {
   return value;
 }
 
-/** The result of a reply as its JSON form has it. */
 export function resultToJson(reply: Reply): unknown {
   return toJson(reply.result);
 }

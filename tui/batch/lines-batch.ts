@@ -1,4 +1,4 @@
-/** A batch of plain text: one command a line, comments behind `#`; each is run as `concord < file` would. */
+/** Parses a plain-text batch: one command per line and `#` comments. Commands run as in `concord < file`. */
 import { basename, extname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { needsConfirmation } from '../grammar/confirm.js';
@@ -10,10 +10,9 @@ import { BATCH_LIMITS } from './limits.js';
 import type { BatchErrors } from './source.js';
 import { createLiteralTemplate } from './template.js';
 
-/** The name of the only client of a batch that names none. */
 export const DEFAULT_CLIENT_NAME = 'main';
 
-/** The batch in `text`; up to an `exit` if there is one. */
+/** Ignores the lines after an `exit` command. */
 export function parsePlainBatch(text: string, file: string, errors: BatchErrors): Batch {
   const steps: RunStep[] = [];
   for (const [i, line] of text.split(/\r?\n/).entries()) {
@@ -40,19 +39,17 @@ export function parsePlainBatch(text: string, file: string, errors: BatchErrors)
   return { file, name: basename(file, extname(file)), target: { kind: 'local' }, ...rest };
 }
 
-/** Said of a batch with too many steps. */
 export function formatStepLimitError(): string {
   return `a batch can have at most ${BATCH_LIMITS.steps_max} steps: use \`repeat\` for repeated commands`;
 }
 
-/** What is wrong with a line: the code it would fail with, and the character, counted from 0, if it is one. */
+/** Why a command line is invalid. `position` is the zero-based offset of the error, if it has one. */
 export interface CommandProblem {
   readonly code: string;
   readonly message: string;
   readonly position: number | null;
 }
 
-/** The word that a line runs, or what is wrong with it. */
 export function checkCommand(line: string): { readonly commandName: CommandName } | CommandProblem {
   try {
     const command = parseCommand(line);

@@ -1,14 +1,12 @@
-/** The world of one client that can be taken from it in an instant: for the rest of the world its process was killed. */
+/** A client environment whose network can be cut instantly, so that the cluster sees the client as killed. */
 import type { Env, Socket } from '../../protocol/env.js';
 
-/** A world, and its end. */
 export interface KillableEnv {
   readonly env: Env;
-  /** Cuts all connections without another byte, and lets none come up again. */
+  /** Destroys all connections without sending another byte, and prevents new ones. */
   kill(): void;
 }
 
-/** `env` until it is killed. */
 export function createKillableEnv(env: Env): KillableEnv {
   const sockets = new Set<Socket>();
   let isKilled = false;

@@ -6,18 +6,15 @@ import { standardError } from '../plain/standard-streams.js';
 import { BATCH_LIMITS } from './limits.js';
 import { parseTypedValue, VARIABLE_NAME_PATTERN } from './template.js';
 
-/** What `run` is told besides the shell's own options. */
 export interface BatchOptions {
-  /** Values of variables, in place of the file's. */
+  /** Variable values from `--set`, which override those in the batch file. */
   readonly set: ReadonlyMap<string, unknown>;
-  /** Only look for mistakes. */
+  /** If true, the batch files are validated but not run. */
   readonly check: boolean;
 }
 
-/** The options when none is given. */
 export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), check: false };
 
-/** The subcommand: `concord run file.yaml...`. */
 export function createRunCommand(): Command {
   const command = new Command('run')
     .description('run the commands in batch files and check their replies')

@@ -1,20 +1,17 @@
-/**
- * A file with mistakes in its shape, made good enough to look for further ones: what is wrong is taken out or replaced by something
- * harmless, in its place, so that all mistakes of a file are told at once. The outcome is never run.
- */
+/** Removes the parts of a batch file that fail the schema, only so that compiling can report the other errors too. */
 import type * as z from 'zod';
 import { batchSchema, type RawBatch } from './schema.js';
 
-/** The patched file; `steps` is true when a whole step had to go, and with it what it may have captured. */
+/** `hasDroppedSteps` is true if a whole step was replaced, so that the variables that it captures are unknown. */
 export interface PatchedBatch {
   readonly raw: RawBatch;
   readonly hasDroppedSteps: boolean;
 }
 
-/** Taking out one mistake may bring another to light. */
+/** Patching takes several rounds, because removing one error can reveal another. */
 const ROUNDS_MAX = 8;
 
-/** Patches `value`, which it changes; null where too much is wrong. */
+/** Patches `value` in place until it passes the schema. Returns null if it is beyond repair. */
 export function patchBatch(value: unknown, issues: readonly z.core.$ZodIssue[]): PatchedBatch | null {
   let remaining = issues;
   let hasDroppedSteps = false;
@@ -58,7 +55,6 @@ function patchIssue(root: unknown, issue: z.core.$ZodIssue): 'part' | 'step' | '
   return 'part';
 }
 
-/** Replaces the step at `path`. */
 function replaceStepWithNoOp(root: unknown, path: readonly PropertyKey[]): 'step' | 'hopeless' {
   const parent = getObjectAt(root, path.slice(0, -1));
   if (!Array.isArray(parent) || !isStepListKey(path.at(-2))) return 'hopeless';

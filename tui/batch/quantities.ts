@@ -1,14 +1,13 @@
-/** Variables of a batch, and the quantities that are written with them. */
+/** Reads the counts and durations of a batch file, which can be literals or refer to variables in `vars`. */
 
 import { parseWaitTime } from '../grammar/value.js';
 import type { BatchErrors, BatchSource, ValuePath } from './source.js';
 import { fillText, MissingVariableError, parseTemplate } from './template.js';
 import { coerceToNumber } from './yaml-numbers.js';
 
-/** Names that the runner gives values to: the count of a repeat, the client's name, the number of its copy. */
+/** Variables that the runner sets: the repeat counter, the client's name and the number of the client's copy. */
 export const BUILT_IN_VARIABLES: readonly string[] = ['i', 'client', 'index'];
 
-/** Numbers and durations as they are written or as variables of the file have them. */
 export class QuantityReader {
   readonly variables: ReadonlyMap<string, unknown>;
   readonly #source: BatchSource;
@@ -20,7 +19,6 @@ export class QuantityReader {
     this.#errors = errors;
   }
 
-  /** A whole number of 1 to `max`. */
   readCount(raw: unknown, path: ValuePath, max: number): number {
     const value = coerceToNumber(this.#resolve(raw, path));
     if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= max) return value;
@@ -29,7 +27,6 @@ export class QuantityReader {
     return 1;
   }
 
-  /** Milliseconds. */
   readDuration_ms(raw: unknown, path: ValuePath): number {
     const value = this.#resolve(raw, path);
     const ms = typeof value === 'string' ? parseWaitTime(value) : undefined;
@@ -42,7 +39,7 @@ export class QuantityReader {
     return 0;
   }
 
-  /** undefined after a mistake. */
+  /** Substitutes variables. Returns undefined after recording an error. */
   #resolve(raw: unknown, path: ValuePath): unknown {
     if (typeof raw !== 'string') return raw;
     try {

@@ -1,4 +1,4 @@
-/** A batch from its file: YAML, JSON, or plain text with one command a line. Every mistake is told with its line and column. */
+/** Reads a batch from a YAML, JSON or plain-text file, and reports every error with its line and column. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { basename, extname } from 'node:path';
 import { LineCounter, parseDocument } from 'yaml';
@@ -17,20 +17,18 @@ import { BATCH_FORMAT_VERSION, batchSchema } from './schema.js';
 import { BatchErrors, BatchSource, didYouMean } from './source.js';
 import { normalizeNumbers } from './yaml-numbers.js';
 
-/** What is told besides the file. */
 export interface BatchReadOptions {
-  /** Values of variables in place of the file's. */
+  /** Variable values that override those in the batch file. */
   readonly set: ReadonlyMap<string, unknown>;
 }
 
 const STRUCTURED_EXTENSIONS = ['.yaml', '.yml', '.json'];
 
-/** Reads a batch. @throws ConcordError BAD_CONFIG with all mistakes in its details, USAGE when there is no such file */
+/** @throws ConcordError BAD_CONFIG with all errors in its details, or USAGE if the file cannot be read */
 export function readBatch(file: string, options: BatchReadOptions): Batch {
   return parseBatch(readText(file), file, options);
 }
 
-/** As `readBatch`, of a text that was read already. */
 export function parseBatch(text: string, file: string, { set }: BatchReadOptions): Batch {
   const errors = new BatchErrors(file);
   const isStructured = STRUCTURED_EXTENSIONS.includes(extname(file).toLowerCase()) || isStructuredText(text);
@@ -42,7 +40,7 @@ export function parseBatch(text: string, file: string, { set }: BatchReadOptions
   return batch;
 }
 
-/** No command begins so: it is a batch that Windows calls b.yaml.txt, and shows without its last ending. */
+/** Detects YAML or JSON by a start that no command has, because Windows may hide the `.txt` of `b.yaml.txt`. */
 function isStructuredText(text: string): boolean {
   return /^\s*(?:version\s*:|---\s*$|\{)/.test(text.split('\n').find((line) => !isBlankLine(line)) ?? '');
 }
@@ -107,7 +105,7 @@ function parseStructuredBatch(
     errors.add(source.locateOffset(0), (error as Error).message);
     return null;
   }
-  // A file of another version is told so before the rest is judged by rules that are not its own.
+  // Check the version first, so that a file in another format version is not validated against the wrong rules.
   const mismatch = findVersionMismatch(value, BATCH_FORMAT_VERSION);
   if (mismatch !== null) {
     errors.add(source.locate(['version']), `unsupported batch file version ${mismatch.found}; ${mismatch.advice}`);
@@ -164,10 +162,9 @@ function addIssue(issue: z.core.$ZodIssue, source: BatchSource, errors: BatchErr
   }
 }
 
-/** What was perhaps meant by a key that is not known. */
 function hintForUnknownKey(key: string, path: readonly PropertyKey[]): string {
   if (path.slice(0, -1).includes('expect')) {
-    // Of two letters, such as id, nothing can be guessed.
+    // A key of fewer than three characters, such as `id`, is too short for a useful suggestion.
     const advice = key.length < 3 ? '' : didYouMean(key, CONDITION_KEYS);
     return advice || '; to expect an object, write equals: { ... }';
   }

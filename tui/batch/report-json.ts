@@ -1,11 +1,11 @@
-/** What a batch tells programs: one object a step, its keys always there, and a last one with the totals. */
+/** The JSON report of a batch: one object per step, always with the same keys, and a final one with the totals. */
 import { redactSecretsDeep } from '../../protocol/secret-text.js';
 import { jsonFields } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
 import type { Batch } from './batch.js';
 import type { BatchTotals, StepResult } from './ended.js';
 
-/** A step: its last reply with `ok` as its expectation has it, and where it stands. */
+/** Formats a step's last reply and source location. `ok` is true if the step met its expectation. */
 export function formatStepJson(stepResult: StepResult, { file }: Batch): string {
   const { reply, outcome, step, client, expected, reason, runs, lastRunAttempts } = stepResult;
   const { line, column } = step.location;
@@ -14,7 +14,7 @@ export function formatStepJson(stepResult: StepResult, { file }: Batch): string 
   return JSON.stringify({ ...toReplyFields(reply, outcome === 'held'), ...redactSecretsDeep(stepFields) });
 }
 
-/** The last object: the batch itself as a command, with its totals, or null when nothing was run. */
+/** Formats the final object, which presents the batch as one command. `totals` is null if nothing ran. */
 export function formatSummaryJson(reply: Reply, totals: BatchTotals | null): string {
   const result = totals ?? reply.result;
   const stepKeys = ['step', 'client', 'place', 'outcome', 'expected', 'why', 'runs', 'tries'];
@@ -26,7 +26,7 @@ export function formatSummaryJson(reply: Reply, totals: BatchTotals | null): str
   });
 }
 
-/** The result is not redacted: it is data for a program, and the only way for a batch to obtain a secret from `user`. */
+/** The result is not redacted: it is data for a program, and the only way for a batch to get a secret from `user`. */
 function toReplyFields(reply: Reply, ok: boolean): object {
   return { ...jsonFields(reply), command: redactSecretsDeep(reply.command), ok };
 }

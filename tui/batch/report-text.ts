@@ -1,4 +1,4 @@
-/** What a batch tells people: a line for each step, a difference where one missed, a summary. */
+/** The human-readable report of a batch: one line per step, a diff for each failure, and a summary. */
 
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { escapeHidden, formatValue } from '../grammar/write.js';
@@ -12,12 +12,10 @@ import { DIFF_LINE_LENGTH_MAX, formatDiff } from './diff.js';
 import type { BatchTotals, StepResult } from './ended.js';
 import type { BatchError } from './source.js';
 
-/** How the text looks. */
 export interface ReportStyle {
   readonly colour: boolean;
-  /** true: ticks and crosses; false: words. */
+  /** If true, outcomes are shown as ticks and crosses instead of words. */
   readonly glyphs: boolean;
-  /** Width of a line in letters. Longer lines are cut. */
   readonly columns: number;
 }
 
@@ -29,12 +27,10 @@ const OUTCOME_MARKS = {
   stopped: { glyph: '-', label: 'stop', tone: 'warn' },
 } as const;
 
-/** The first line. */
 export function formatBatchHeader(batch: Batch, target: string): string {
   return `${batch.name}: ${batch.file} on ${target}`;
 }
 
-/** The line of a step, and what is wrong with it. */
 export function formatStep(stepResult: StepResult, batch: Batch, style: ReportStyle): string {
   const { outcome, client, step, reply, runs, ms } = stepResult;
   const { glyph, label, tone } = OUTCOME_MARKS[outcome];
@@ -54,13 +50,11 @@ export function formatStep(stepResult: StepResult, batch: Batch, style: ReportSt
 
 const TIME_WIDTH = 8;
 
-/** The notes on the reply to a step, each with the place of the step in the file. */
 export function formatStepNotes({ reply, step }: StepResult, { file }: Batch): string[] {
   const { line, column } = step.location;
   return (reply.notes ?? []).map((note) => `${file}:${line}:${column}: ${escapeHidden(redactSecrets(note))}`);
 }
 
-/** The last lines. */
 export function formatBatchSummary(batch: Batch, totals: BatchTotals, style: ReportStyle): string {
   const { steps, held, missed, stopped, skipped, runs, clients, ms } = totals;
   const notRun = stopped + skipped;
@@ -78,7 +72,7 @@ export function formatBatchSummary(batch: Batch, totals: BatchTotals, style: Rep
   return colourize(`${batch.name}: ${summary}; ${tail}`, missed === 0 ? 'warn' : 'bad', style);
 }
 
-/** The mistakes of a file, one a line, as compilers tell them. */
+/** Formats the errors of a batch file, one per line, as `file:line:column: message`. */
 export function formatBatchErrors(file: string, errors: readonly BatchError[], count: number): string {
   const lines = errors.map(
     ({ line, column, message }) => `${file}:${line}:${column}: ${escapeHidden(redactSecrets(message))}`,
@@ -91,12 +85,10 @@ export function formatBatchErrors(file: string, errors: readonly BatchError[], c
   ].join('\n');
 }
 
-/** A number of things. */
 export function formatCountOf(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
-/** The lines about a step that missed: its place, how often it was tried, and what was expected against what came. */
 function formatFailure(stepResult: StepResult, { file, clients }: Batch, style: ReportStyle): string[] {
   const { step, client, reason, difference, runs, lastRunAttempts, reply } = stepResult;
   const { line, column } = step.location;
@@ -119,17 +111,17 @@ function formatFailure(stepResult: StepResult, { file, clients }: Batch, style: 
   return lines.map((text) => `    ${redactSecrets(text)}`);
 }
 
-/** What a command took out of a queue; null for every other reply. Such a text is never cut: the queue no longer has the value. */
+/** Formats the value that a command dequeued, else null. Never truncate it: the queue no longer has the value. */
 function formatRemovedValue({ parsed, ok, found, result }: Reply): string | null {
   return ok && found !== false && parsed !== undefined && isOnlyCopy(parsed) ? formatValue(result) : null;
 }
 
-/** The answer to a step that held, on one line; '' when it needs more. */
+/** Formats the reply of a passed step on one line. Returns '' if it needs several lines. */
 function formatShortReply(reply: Reply): string {
   if (reply.error !== null) return `${reply.error.code}, as expected`;
   const removed = formatRemovedValue(reply);
   if (removed !== null) return removed;
-  // A barrier or a pause runs no command, and has nothing to say.
+  // A `barrier` or `sleep` step runs no command, so it has no output.
   const text = reply.parsed === undefined ? '' : renderText(reply, reply.parsed.word);
   return text.includes('\n') ? '' : text;
 }

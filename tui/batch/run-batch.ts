@@ -1,4 +1,4 @@
-/** Runs a batch: its clients in parallel, each one's steps in order. */
+/** Runs a batch: the clients run concurrently, and each runs its steps in order. */
 import { setMaxListeners } from 'node:events';
 import { EXIT } from '../plain/exit-code.js';
 import type { CommandContext } from '../session/call.js';
@@ -8,28 +8,27 @@ import { type Batch, countSteps } from './batch.js';
 import { ClientRunner } from './client-run.js';
 import { type BatchTotals, type StepResult, stepExitCode } from './ended.js';
 
-/** What a batch is run with. */
 export interface BatchEnvironment {
-  /** The surroundings of a client's commands: its own session. */
+  /** Returns the context for a client's commands. Each client has its own session. */
   context(client: string): CommandContext;
-  /** Cuts a client off without a word. */
+  /** Disconnects a client abruptly, without closing its session. */
   vanish(client: string): void;
-  /** Told of each step as it ends. false ends everything but what stands in `finally`. */
+  /** Called when a step ends. Returning false stops all steps except the `runFinally` steps. */
   report(result: StepResult): boolean;
   readonly clock: BatchClock;
-  /** Ends all steps but those of `finally`. */
+  /** Stops all steps except the `runFinally` steps. */
   readonly interrupt: AbortSignal;
-  /** Ends those, too. */
+  /** Stops the `runFinally` steps as well. */
   readonly forceStop: AbortSignal;
 }
 
-/** Runs all of it. Never rejects. */
+/** Never rejects. */
 export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<BatchTotals> {
   const { clock, interrupt } = env;
   const started = clock.now();
   const counts = { held: 0, missed: 0, stopped: 0, runs: 0, code: EXIT.ok as number };
   const stop = new AbortController();
-  // Every client has commands under way that listen, a survey one for each node: more than are leaks elsewhere.
+  // Each in-flight command adds a listener (one per node for cluster status), which would trigger the leak warning.
   for (const signal of [stop.signal, env.forceStop]) setMaxListeners(0, signal);
   const barriers = new Barriers(batch.clients);
   const stopAll = () => {
@@ -43,7 +42,7 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
     counts.code = Math.max(counts.code, stepExitCode(result));
     if (!env.report(result)) stopAll();
   };
-  // Interrupted before anything began: there is nothing to be mended at the end either.
+  // If the batch was interrupted before it started, skip the `runFinally` steps too: there is nothing to clean up.
   const clients = interrupt.aborted ? [] : batch.clients;
   await Promise.all(
     clients.map(async (client) => {

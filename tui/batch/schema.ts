@@ -1,4 +1,4 @@
-/** The shape of a batch file, as zod checks it. What the parts mean together is checked by `compile.ts`. */
+/** The zod schema of a batch file. Rules that span several fields are checked by `compileBatch`. */
 import * as z from 'zod';
 import { CODES, isErrorCode } from '../../protocol/errors.js';
 import { findClosestName } from '../grammar/nearest.js';
@@ -8,7 +8,6 @@ import { BATCH_LIMITS } from './limits.js';
 import { didYouMean } from './source.js';
 import { VARIABLE_NAME_PATTERN } from './template.js';
 
-/** Version of the format that is read here. */
 export const BATCH_FORMAT_VERSION = 1;
 
 const NAME_RULE = 'expected a variable name of letters, digits and _ that does not start with a digit';
@@ -26,7 +25,6 @@ const nonEmptyString = (rule: string) => z.string({ error: rule }).min(1, { erro
 const clientName = nonEmptyString(CLIENT_RULE)
   .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, { error: CLIENT_RULE })
   .max(BATCH_LIMITS.name_length_max, { error: CLIENT_RULE });
-/** A duration, count or number: as it stands or by a variable. */
 const quantity = (rule: string) => z.union([z.number(), z.string().min(1)], { error: rule });
 const duration = quantity('expected a duration such as 200ms, 5s or 2m');
 const count = quantity(`expected an integer, or a \${variable}`);
@@ -45,7 +43,7 @@ const field = z
   });
 const pattern = z.string({ error: 'expected a regular expression, such as /^job-/' }).superRefine((source, context) => {
   try {
-    // Variables are filled in later: a letter stands in for each.
+    // Variables are substituted later, so validate the pattern with a letter in place of each.
     parsePattern(source.replace(/\$\{\w+\}/g, 'x'));
   } catch (error) {
     context.addIssue({ code: 'custom', message: (error as Error).message });
@@ -86,7 +84,7 @@ const expectation = z
   })
   .refine(hasCondition, { error: missingConditionError });
 
-/** A map is conditions; a text between slashes is a pattern; anything else is the value. */
+/** Schema of `expect`: a map holds conditions, a `/.../` string is a pattern, and any other value must be equal. */
 const expectSchema = z.unknown().transform((input, context) => {
   if (typeof input === 'string' && isPattern(input)) return parseNested(expectation, { match: input }, context);
   const isMap = input instanceof Object && !Array.isArray(input);
@@ -95,7 +93,7 @@ const expectSchema = z.unknown().transform((input, context) => {
 
 const repeat = { repeat: count.optional(), pace: duration.optional() };
 
-/** Values by variable name. The result is a Map, because `z.record` silently drops the name `__proto__`. */
+/** Schema of a map by variable name. It yields a Map, because `z.record` silently drops the name `__proto__`. */
 function variableMap<T extends z.ZodType>(value: T, error: string) {
   const toMap = (input: unknown) =>
     input instanceof Object && Object.getPrototypeOf(input) === Object.prototype
@@ -131,7 +129,6 @@ const barrierStep = z.strictObject({ barrier: nonEmptyString('expected the name 
 const sleepStep = z.strictObject({ sleep: duration });
 const vanishStep = z.strictObject({ vanish: nonEmptyString('expected the name of a client') });
 
-/** A step as it is written. */
 export type RawStep =
   | z.infer<typeof runStep>
   | { do: RawStep[]; as?: string | undefined; repeat?: number | string | undefined; pace?: number | string | undefined }
@@ -173,7 +170,6 @@ const client = z.strictObject({
   finally: steps.optional(),
 });
 
-/** A batch file. */
 export const batchSchema = z.strictObject({
   version: z.literal(BATCH_FORMAT_VERSION),
   name: nonEmptyString('expected a name for the batch')
@@ -206,12 +202,12 @@ export const batchSchema = z.strictObject({
   finally: steps.optional(),
 });
 
-/** A batch file as it is written. */
+/** A batch file after schema validation and before compilation. */
 export type RawBatch = z.infer<typeof batchSchema>;
 export type RawClient = z.infer<typeof client>;
 export type RawRunStep = z.infer<typeof runStep>;
 
-/** What `schema` makes of a value; its complaints become those of `context`, at their places. */
+/** Parses a value with a nested schema, and forwards that schema's issues to `context` with their paths. */
 function parseNested<T>(schema: z.ZodType<T>, input: unknown, context: z.RefinementCtx): T {
   const result = schema.safeParse(input);
   if (result.success) return result.data;

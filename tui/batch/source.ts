@@ -1,24 +1,22 @@
-/** The text of a batch: where in it things stand, and the mistakes found in it. */
+/** Maps the values of a batch file to their lines and columns, and collects the errors found in the file. */
 import { type Document, isMap, isScalar, isSeq, type LineCounter, type Node } from 'yaml';
 import { ConcordError } from '../../protocol/errors.js';
 import { findClosestName } from '../grammar/nearest.js';
 import { BATCH_LIMITS } from './limits.js';
 
-/** A place in a file, both counted from 1. */
+/** The line and column both start at 1. */
 export interface SourceLocation {
   readonly line: number;
   readonly column: number;
 }
 
-/** Something wrong with a file. */
 export interface BatchError extends SourceLocation {
   readonly message: string;
 }
 
-/** The way to a value: keys and indexes from the root. */
+/** The keys and indexes that lead from the root of a document to a value. */
 export type ValuePath = readonly PropertyKey[];
 
-/** Collects the mistakes of one file, each place and message once. */
 export class BatchErrors {
   readonly #file: string;
   readonly #errors = new Map<string, BatchError>();
@@ -35,7 +33,7 @@ export class BatchErrors {
     this.#errors.set(`${line}:${column} ${message}`, { line, column, message });
   }
 
-  /** All of them as one error: BAD_CONFIG, with `mistakes` in its details in the order of the file. */
+  /** Returns one BAD_CONFIG error whose details list the collected errors in file order. */
   toError(): ConcordError {
     const all = [...this.#errors.values()].sort((a, b) => a.line - b.line || a.column - b.column);
     const [first] = all;
@@ -47,7 +45,6 @@ export class BatchErrors {
   }
 }
 
-/** Where the parts of a YAML or JSON document stand. */
 export class BatchSource {
   readonly #text: string;
   readonly #document: Document;
@@ -59,28 +56,26 @@ export class BatchSource {
     this.#lines = lines;
   }
 
-  /** The place of a character. */
   locateOffset(offset: number): SourceLocation {
     const { line, col } = this.#lines.linePos(offset);
     return { line: Math.max(1, line), column: Math.max(1, col) };
   }
 
-  /** The place of the value at `path`, or of the innermost part of the path that exists. */
+  /** Returns the location of the value at `path`, or of the innermost part of the path that exists. */
   locate(path: ValuePath): SourceLocation {
     return this.locateOffset(this.#find(path).offset);
   }
 
-  /** True when something is written at `path`. */
   has(path: ValuePath): boolean {
     return this.#find(path).node !== null;
   }
 
-  /** The place of the key that `path` ends with; in a list, of the item. */
+  /** Returns the location of the last key of `path`, or of the item if its parent is a list. */
   locateKey(path: ValuePath): SourceLocation {
     return this.locateOffset(this.#find(path, true).offset);
   }
 
-  /** The place of a character of the text at `path`: of the text itself where it is not written as it reads. */
+  /** Locates a character of the string at `path`. If the string is escaped or folded, locates its start instead. */
   locateInString(path: ValuePath, position: number): SourceLocation {
     const { node, offset } = this.#find(path);
     if (!isScalar(node) || typeof node.value !== 'string') return this.locateOffset(offset);

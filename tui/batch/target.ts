@@ -1,4 +1,4 @@
-/** The cluster that a batch runs on, with a session for each of its clients. */
+/** Selects the cluster that a batch runs on, and opens a session for each client of the batch. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -13,18 +13,16 @@ import { TargetSelection } from '../session/view.js';
 import type { BatchTarget } from './batch.js';
 import { createKillableEnv } from './mortal-env.js';
 
-/** How long all nodes of a temporary cluster may take to be there, ms. */
 const STARTUP_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 20;
 
-/** Where the batch runs: what the command line says, else what the file does. */
+/** Chooses the cluster for a batch. Command-line options take precedence over the batch file. */
 export function chooseTarget(target: BatchTarget, { temp, connect, config, data }: GlobalOptions): BatchTarget {
   if (connect.length > 0) return { kind: 'connect', addresses: connect };
   if (temp) return target.kind === 'temp' ? target : { kind: 'temp', nodes: 3 };
   return config === null && data === null ? target : { kind: 'local' };
 }
 
-/** A target in words. */
 export function describeTarget(target: BatchTarget): string {
   switch (target.kind) {
     case 'temp':
@@ -36,15 +34,13 @@ export function describeTarget(target: BatchTarget): string {
   }
 }
 
-/** The session of one client. */
 interface BatchSession {
   readonly context: CommandContext;
   readonly cluster: Lazy<Cluster>;
-  /** Ends all that it says and hears. */
   cutNetwork(): void;
 }
 
-/** The sessions of a batch, each opened when first needed. A terminal beside them finds the cluster and holds the keeper. */
+/** The sessions of a batch, each opened on first use. A shared handle finds the cluster and its supervisor. */
 export class BatchSessions {
   readonly #handle: ClusterHandle;
   readonly #options: GlobalOptions;
@@ -52,7 +48,7 @@ export class BatchSessions {
   readonly #sessions = new Map<string, BatchSession>();
   readonly #closing: Promise<void>[] = [];
 
-  /** `ttlOf`: the TTL of a client's session, ms; null for that of the library. */
+  /** `getTtl` returns the TTL of a client's session in ms, or null for the client library's default. */
   constructor(target: BatchTarget, options: GlobalOptions, getTtl: (client: string) => number | null) {
     this.#options = options;
     this.#getTtl = getTtl;
@@ -67,15 +63,14 @@ export class BatchSessions {
     });
   }
 
-  /** Opens the cluster; a temporary one is complete then: every node runs and every group has a leader. @throws ConcordError */
+  /** Connects, and waits until a temporary cluster has all its nodes and leaders. @throws ConcordError */
   async open(target: BatchTarget, signal: AbortSignal): Promise<void> {
-    // One after the other: what goes wrong with the keeper goes wrong with the cluster, too, and has to be heard once.
+    // Await these in sequence: a supervisor error also fails the cluster connection, and must be raised only once.
     const supervisor = await this.#handle.context.supervisor();
     const cluster = await this.#handle.context.cluster();
     if (target.kind === 'temp') await waitUntilReady(cluster, supervisor, signal);
   }
 
-  /** What a client's commands run in. */
   context(client: string): CommandContext {
     const existing = this.#sessions.get(client);
     if (existing !== undefined) return existing.context;
@@ -87,17 +82,17 @@ export class BatchSessions {
     return context;
   }
 
-  /** Cuts a client off without a word; its next command is that of a new one. */
+  /** Disconnects a client abruptly, without closing its session. Its next command opens a new session. */
   vanish(client: string): void {
     const session = this.#sessions.get(client);
     this.#sessions.delete(client);
     if (session === undefined) return;
     session.cutNetwork();
-    // What is left of it in this process goes in its own time: for the cluster it is dead already.
+    // Clean up the local client object in the background. To the cluster, the client is already dead.
     this.#closing.push(closeSession(session));
   }
 
-  /** Ends all sessions, and with them the nodes that nobody else holds. */
+  /** Closes all sessions, which also stops the local nodes unless another process is attached to them. */
   async close(): Promise<void> {
     await Promise.all([...this.#closing, ...[...this.#sessions.values()].map(closeSession)]);
     await this.#handle.close();

@@ -1,42 +1,37 @@
-/** Text with `${name}` in it: read once, filled with values as often as it is run. */
+/** Templates: strings with `${name}` variables, which are parsed once and filled in for each run of a step. */
 import { tryOr } from '../control-flow.js';
 import { lex } from '../grammar/lex.js';
 import { readValue } from '../grammar/value.js';
 import { formatValue, toJson } from '../grammar/write.js';
 
-/** A text in its parts. */
 export interface Template {
-  /** As written. */
   readonly source: string;
   readonly parts: readonly TemplatePart[];
 }
 
-/** Text as it stands, or a variable; `at` is where it begins in the source. */
+/** Literal text or a variable. `offset` is where the part starts in the template's source. */
 type TemplatePart =
   | { readonly offset: number; readonly text: string }
   | { readonly offset: number; readonly name: string };
 
-/** The value of a variable; undefined when it has none. */
+/** Returns the value of a variable, or undefined if it has none. */
 export type VariableLookup = (name: string) => unknown;
 
-/** A variable that has no value yet: its capture was skipped. */
+/** Thrown for a variable that has no value because the step that captures it was skipped. */
 export class MissingVariableError extends Error {
   constructor(variable: string) {
     super(`variable \${${variable}} has no value`);
   }
 }
 
-/** A command with its variables filled in. */
 export interface FilledCommand {
   readonly text: string;
-  /** The position in the source that a position of `text` comes from. */
   toSourcePosition(position: number): number;
 }
 
-/** How variables are named. */
 export const VARIABLE_NAME_PATTERN = /^[A-Za-z_][A-Za-z0-9_]*$/;
 
-/** Reads `text`; `$${` stands for `${` itself. @throws BadTemplate */
+/** `$${` is the escape for a literal `${`. @throws TemplateSyntaxError */
 export function parseTemplate(text: string): Template {
   const parts: TemplatePart[] = [];
   let start = 0;
@@ -57,7 +52,6 @@ export function parseTemplate(text: string): Template {
   return { source: text, parts };
 }
 
-/** `${` that begins no variable. */
 export class TemplateSyntaxError extends Error {
   readonly position: number;
 
@@ -67,25 +61,26 @@ export class TemplateSyntaxError extends Error {
   }
 }
 
-/** Text in which nothing is a variable. */
+/** Creates a template without variables, even if the text contains `${`. */
 export function createLiteralTemplate(text: string): Template {
   return { source: text, parts: [{ offset: 0, text }] };
 }
 
-/** The names of the variables in it, with where they stand. */
 export function listVariables({ parts }: Template): { readonly name: string; readonly offset: number }[] {
   return parts.flatMap((part) => ('name' in part ? [part] : []));
 }
 
 /**
- * The command line with its variables filled in. Each is one value again where it stands alone, inside quotes or inside brackets; and a word that it is a part
- * of stays one word, whatever is in it, such as the spaces of a folder. @throws NoValue
+ * Substitutes variables in a command line. A variable that stands alone, in quotes or in brackets is encoded so that it
+ * parses as one value. An argument that contains a variable stays one argument, even if the value has spaces, as a
+ * directory name can.
+ * @throws MissingVariableError
  */
 export function fillCommand({ parts }: Template, lookup: VariableLookup): FilledCommand {
   const mappings: { readonly to: number; readonly from: number; readonly isVariable: boolean }[] = [];
   const scanner = new NestingScanner();
   let text = '';
-  /** Where the word begins that `text` ends with, and whether it needs quotes to stay one. */
+  /** Start of the last argument in `text`. `needsQuotes` is true if that argument would otherwise be split. */
   let argumentStart = 0;
   let needsQuotes = false;
   const endArgument = () => {
@@ -122,7 +117,11 @@ export function fillCommand({ parts }: Template, lookup: VariableLookup): Filled
   };
 }
 
-/** A text that is nothing but one variable is its value; in any other each variable is text, passed through `escaped`. @throws NoValue */
+/**
+ * Substitutes variables in a string. If the template is a single variable, returns its value with its type. Otherwise,
+ * converts each value to text and passes it through `escapeValue`.
+ * @throws MissingVariableError
+ */
 export function fillText(
   text: Template,
   lookup: VariableLookup,
@@ -135,7 +134,7 @@ export function fillText(
     .join('');
 }
 
-/** The value that `text` is when it is typed at the prompt: JSON, `hex:00ff`, or the text itself. @throws ConcordError */
+/** Parses a value as the prompt does: as JSON, as bytes (`hex:00ff`), or else as a string. @throws ConcordError */
 export function parseTypedValue(text: string): unknown {
   const { argumentTokens, error } = lex(`- ${text}`);
   const [token] = argumentTokens;
@@ -153,7 +152,7 @@ function asText(value: unknown): string {
   return typeof value === 'string' ? value : formatValue(value);
 }
 
-/** Where in a command line one stands: inside a quoted text, or inside brackets. */
+/** Tracks whether the current position in a command line is inside quotes or brackets. */
 class NestingScanner {
   quoted = false;
   depth = 0;
@@ -170,7 +169,6 @@ class NestingScanner {
   }
 }
 
-/** True where a token may begin or end. */
 function isTokenBoundary(character: string | undefined): boolean {
   return character === undefined || character === '' || /[\s(),[\]{}:]/.test(character);
 }
@@ -181,9 +179,9 @@ function encodeVariable(value: unknown, { quoted, depth }: NestingScanner, isAlo
   return typeof value === 'string' && (!isAlone || canOmitQuotes(value)) ? value : formatValue(value);
 }
 
-/** True when `text` typed as it is, in either form of a command, is this text again. */
+/** True if the text parses as the same string without quotes, in either command syntax. */
 function canOmitQuotes(text: string): boolean {
   if (!/^[^\s,()[\]{}"#@-][^\s,()]*$/.test(text)) return false;
-  // `typedValue` throws for digits that are not a representable number.
+  // `parseTypedValue` throws for digits that are not a representable number.
   return tryOr(() => parseTypedValue(text) === text, false);
 }

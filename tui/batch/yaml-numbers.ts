@@ -1,13 +1,13 @@
-/** Numbers in a batch that is YAML. Where a value stands they are what they would be at the prompt: YAML takes the hash 72225e2 and the code 0150 for numbers. */
+/** Makes values in a YAML batch parse as at the prompt. YAML alone would read 72225e2 and 0150 as numbers. */
 import { type Document, isPair, isScalar, type Node, type Pair, visit } from 'yaml';
 import { isLossless, parseBareNumber } from '../grammar/number.js';
 import { getValueWarnings } from '../grammar/value.js';
 import type { SourceMessage } from '../yaml-mistakes.js';
 
-/** What stands behind these is a value, whatever it is. */
+/** Keys whose contents are user values at any depth. */
 const VALUE_KEYS: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
 
-/** Makes texts of those in `document` that only look like numbers. `isJson`: there a number is one. */
+/** Converts values that only look like numbers to strings, in place. In a JSON file, numbers stay numbers. */
 export function normalizeNumbers(
   document: Document,
   isJson: boolean,
@@ -22,7 +22,7 @@ export function normalizeNumbers(
       const keys = pathToKeys(path);
       if (!isJson && isValuePath(keys)) {
         if (parseBareNumber(source) === undefined) scalar.value = source;
-        // What is expected is compared, and comes back nowhere.
+        // Only variables get notes, because an expected value is only compared and never read back.
         else if (keys[0] === 'vars')
           for (const message of getValueWarnings({ form: 'bare', text: source })) notes.push({ offset, message });
       } else if (Number.isInteger(value) && !Number.isSafeInteger(value) && !isLossless(source, value)) {
@@ -36,7 +36,6 @@ export function normalizeNumbers(
   return { notes, errors };
 }
 
-/** The keys that lead to a value. */
 function pathToKeys(path: readonly (Document | Node | Pair)[]): string[] {
   return path.flatMap((ancestor) => (isPair(ancestor) && isScalar(ancestor.key) ? [String(ancestor.key.value)] : []));
 }
@@ -45,7 +44,7 @@ function isValuePath(keys: readonly string[]): boolean {
   return keys[0] === 'vars' || keys.at(-1) === 'expect' || keys.some((key) => VALUE_KEYS.has(key));
 }
 
-/** A text that was a number in the file, where a number is wanted: `repeat: ${jobs}` with the variable 1e3. Anything else as it is. */
+/** Converts a numeric string back to a number, as for `repeat: ${jobs}` with 1e3. Other values are unchanged. */
 export function coerceToNumber(value: unknown): unknown {
   const looksNumeric = typeof value === 'string' && /^[-+]?\.?\d/.test(value) && parseBareNumber(value) === undefined;
   return looksNumeric && !Number.isNaN(Number(value)) ? Number(value) : value;

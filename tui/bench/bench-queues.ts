@@ -1,21 +1,18 @@
-/** The queues of a bench, with its messages in them and nobody else's: all that was acknowledged has to come out again. */
+/** The queues of a benchmark. They hold only its messages, so it can check that no acknowledged message is lost. */
 import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { DEFAULT_QUEUE } from '../../protocol/operations.js';
 import { CallPipeline } from './pipeline.js';
 
-/** Commands under way while queues are filled or emptied. */
 const FILL_AND_DRAIN_DEPTH = 256;
 
-/** Queues that share a load evenly. */
 export class BenchQueues {
-  /** The group of the first one. */
   readonly group: string;
-  /** Ways to enqueue a message, one a client: into one queue after the other. */
+  /** One enqueue function per client. Each writes to the queues round-robin. */
   readonly enqueues: readonly (() => Promise<number>)[];
   readonly #queues: readonly BenchQueue[];
 
-  /** `count`: 1 is the queue `default`, more are `q0`, `q1`, ... `size`: bytes of a message. */
+  /** Uses the queue `default` if `count` is 1, and otherwise `q0`, `q1` and so on. `size` is in bytes per message. */
   constructor(clients: readonly Cluster[], count: number, size: number) {
     const names = count === 1 ? [DEFAULT_QUEUE] : Array.from({ length: count }, (_, i) => `q${i}`);
     const queues = names.map((name) => new BenchQueue(name, clients, Buffer.alloc(size, 'x')));
@@ -27,41 +24,38 @@ export class BenchQueues {
     });
   }
 
-  /** Messages of others would be dequeued with those of the bench. @throws ConcordError INVALID */
+  /** @throws ConcordError INVALID if a queue holds messages, because the benchmark would consume them */
   async assertEmpty(): Promise<void> {
     for (const queue of this.#queues) await queue.assertEmpty();
   }
 
-  /** Enqueues so many messages. */
   fill(count: number): Promise<void> {
     return new CallPipeline({ calls: this.enqueues, depth: FILL_AND_DRAIN_DEPTH, calls_max: count }).finish();
   }
 
-  /** So many enqueues failed: each queue may lack as many messages. */
+  /** Records failed enqueues. Each queue can then lack that many messages without failing the check. */
   recordFailures(enqueues: number): void {
     for (const queue of this.#queues) queue.missing_max += enqueues;
   }
 
-  /** Looks into every queue. @throws ConcordError INTERNAL when a message is gone that was acknowledged */
+  /** @throws ConcordError INTERNAL if a queue has lost an acknowledged message */
   async check(): Promise<void> {
     for (const queue of this.#queues) await queue.check();
   }
 
-  /** Checks, and takes all messages out. @throws ConcordError */
+  /** Checks the size of each queue, and then removes all its messages. @throws ConcordError */
   async drain(): Promise<void> {
     for (const queue of this.#queues) await queue.drain();
   }
 }
 
-/** One of them. */
 class BenchQueue {
-  /** Messages of the bench in it, at most: so many enqueues have begun and were not taken out. */
+  /** Enqueues started minus messages removed, which is an upper bound on the queue's size. */
   enqueued = 0;
-  /** So many of them may never have come. */
+  /** Number of failed enqueues, whose messages may be missing from the queue. */
   missing_max = 0;
   readonly #name: string;
   readonly #message: Buffer;
-  /** As each client has it. */
   readonly #handlesByClient: readonly Queue[];
 
   constructor(name: string, clients: readonly Cluster[], message: Buffer) {

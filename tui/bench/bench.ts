@@ -1,4 +1,4 @@
-/** `concord bench`: a cluster, what is done to it, and what was found. */
+/** `concord bench`: opens a cluster, runs a benchmark on it and prints the results. */
 import type { Cluster } from '../../protocol/client/types.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
@@ -20,16 +20,13 @@ import { benchWork } from './work.js';
 import type { LoadKind } from './workload.js';
 import { createInterruptedError } from './workload.js';
 
-/** Where results go, and what is said meanwhile. */
+/** `out` receives the results, and `notes` the progress messages. */
 export interface BenchOutput {
   readonly out: OutputWriter;
   readonly notes: OutputWriter;
 }
 
-/**
- * Runs a bench. An aborted signal ends it early: what was found by then is printed all the same. Resolves with the exit code: 1 when
- * commands of the load have failed.
- */
+/** Resolves to the exit code, 1 if any command failed. Aborting the signal prints the results so far. */
 export async function bench(
   kind: BenchKind,
   options: GlobalOptions & Partial<BenchOptions>,
@@ -50,7 +47,7 @@ export async function bench(
   try {
     const settings = resolveBenchOptions(kind, options);
     profile = settings.profile;
-    // Before any progress is printed, so that a bad secret gives a single line.
+    // Load the credentials before any progress is printed, so that an invalid secret produces only one line.
     if (options.connect.length > 0) createLoginEnv(options.login);
     await runOnTarget(kind, options, settings, signal, reporter);
   } catch (caught) {
@@ -138,14 +135,14 @@ async function benchLoad(
   );
 }
 
-/** Has every sync of every node take at least so long while `work` goes on. @throws ConcordError FAULTS_OFF */
+/** Makes every disk sync of every node take at least `ms` while `work` runs. @throws ConcordError FAULTS_OFF */
 async function withSlowDisks<T>(cluster: Cluster, ms: number | null, work: () => Promise<T>): Promise<T> {
   if (ms === null) return work();
   try {
     await setDiskDelay(cluster, ms);
     return await work();
   } finally {
-    // A node that cannot be reached any more keeps its fault, which `faults` shows; the figures do not depend on it.
+    // An unreachable node keeps the fault, which `faults` shows. The results do not depend on clearing it.
     await setDiskDelay(cluster, 0).catch(() => {});
   }
 }

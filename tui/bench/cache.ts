@@ -1,4 +1,4 @@
-/** `bench cache`: hits of a node's cache and of one in the program, writes, and misses. */
+/** `bench cache`: measures node cache hits, near cache hits, writes and misses. */
 import { connect as openSocket, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../protocol/address.js';
@@ -15,15 +15,13 @@ import { LatencyHistogram } from './histogram.js';
 import { measurePipelined, measureSteps, type StepMeasurement, WARM_UP_MS } from './steps.js';
 import type { BenchTarget } from './target.js';
 
-/** Keys that all of it is about. */
 const KEYS = Array.from({ length: 1000 }, (_, i) => `bench:${i}`);
 const CONNECTIONS = 64;
-/** What has just come on one of them: looked at at once. */
+/** Shared by all connections, which is safe because received data is processed synchronously. */
 const READ_BUFFER = Buffer.alloc(1 << 16);
-/** Looks into a near cache between two looks at the clock. */
 const LOOKUPS_PER_CLOCK_READ = 100_000;
 
-/** Measures each for so many seconds; `tell` hears the figures of one after the other. An aborted signal ends it early. @throws ConcordError */
+/** Runs each measurement for `seconds`. Aborting the signal ends the benchmark early. @throws ConcordError */
 export async function benchCache(
   { reachableAddresses, secret }: Pick<BenchTarget, 'reachableAddresses' | 'secret'>,
   { size, seconds }: { readonly size: number; readonly seconds: number },
@@ -53,7 +51,7 @@ export async function benchCache(
     },
     () => measureNearHits(firstClient, ms),
     async () => {
-      // The near cache has a copy of each key by now: on a slow machine its recalls would be all that is measured.
+      // Invalidate the near cache's copies of the keys first, or a slow machine would measure only their recalls.
       await takeOwnership();
       const writes = cycleKeys((key) => firstClient.cache().set(key, value, { node: n1 }));
       return measurePipelined('writes, memory', CONNECTIONS, writes, ms);
@@ -72,7 +70,7 @@ export async function benchCache(
   }
 }
 
-/** Reads of what the node has, by connections with one in flight each: bare sockets, so that it is the node that is measured. */
+/** Measures node cache hits, with one read in flight per connection. Raw sockets exclude the client's overhead. */
 async function measureNodeHits(address: string, ms: number): Promise<StepMeasurement> {
   const latencies = new LatencyHistogram();
   const requests = KEYS.map((key) =>
@@ -105,11 +103,11 @@ async function measureNodeHits(address: string, ms: number): Promise<StepMeasure
   return { what: 'hits of a node', in_flight: CONNECTIONS, latencies, count: latencies.count, ms: elapsed };
 }
 
-/** A connection that has been welcomed; `onReply` hears of each answer to a read. */
+/** Opens a raw connection and completes the handshake. `onReply` sets the listener for replies to reads. */
 function openConnection(address: string): Promise<{ socket: Socket; onReply: (handleReply: () => void) => void }> {
   const decoder = new FrameDecoder(LIMITS.frame_bytes_max);
   let onMessage = (_type: number | undefined) => {};
-  // The number of a message follows the head of its array.
+  // The message's type number follows the one-byte header of its MessagePack array.
   const onBody = (body: Buffer) => onMessage(body[1]);
   const inPlace = (chunk: Buffer, start: number) => {
     onMessage(chunk[start + 1]);
@@ -117,7 +115,7 @@ function openConnection(address: string): Promise<{ socket: Socket; onReply: (ha
   };
   const socket = openSocket({
     ...parseAddress(address),
-    // Without a stream and a new buffer for each answer: what the load takes is time that a node on the same machine does not get.
+    // Avoid a stream and an allocation per reply, because the load generator competes with local nodes for CPU.
     onread: {
       buffer: READ_BUFFER,
       callback: (length) => {
@@ -153,7 +151,6 @@ function encodeFrame(message: Message): Buffer {
   return frame;
 }
 
-/** Reads of what the program itself has. */
 async function measureNearHits(cluster: Cluster, ms: number): Promise<StepMeasurement> {
   const near = cluster.nearCache<Buffer>({ lines: 2 * KEYS.length });
   await near.getMany(KEYS);
@@ -165,13 +162,13 @@ async function measureNearHits(cluster: Cluster, ms: number): Promise<StepMeasur
       if (near.peek(key) === undefined) await near.get(key);
     }
     count += LOOKUPS_PER_CLOCK_READ;
-    // What comes from the cluster has to be heard: recalls, above all.
+    // Yield to the event loop so that messages from the cluster, especially recalls, are processed.
     await sleep(0);
   }
   return { what: 'hits in the program', in_flight: 1, latencies: null, count, ms: performance.now() - began };
 }
 
-/** Reads of keys that another node has just written: one at a time, and only the reads count. */
+/** Measures sequential reads of keys that another node has just written. Only the reads are timed. */
 async function measureMisses(
   firstClient: Cluster,
   secondClient: Cluster,

@@ -1,4 +1,4 @@
-/** `bench failover`: how long a client waits when the leader is killed, and when it is stopped in its tracks. */
+/** `bench failover`: measures how long a client waits after the leader is killed or paused. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -10,21 +10,20 @@ import { countErrors, type FailoverResult, median, roundTo, sampleLoadAverage } 
 import { type BenchTarget, waitUntilSettled } from './target.js';
 import { createInterruptedError } from './workload.js';
 
-/** Longer than any failover takes that ends: the client goes on trying for so long, ms. */
+/** How long the client keeps retrying. It is longer than any failover that succeeds. */
 const FAILOVER_TIMEOUT_MS = 30_000;
-/** Commands acknowledged before each fault: the client knows its way. */
+/** Commands acknowledged before each fault, so that the client has already found the leader. */
 const WARM_UP_COMMANDS = 50;
 const POLL_INTERVAL_MS = 1;
 const FAILURE_BACKOFF_MS = 5;
 const MESSAGE = encode(Buffer.alloc(256, 'x'));
 
-/** What is done to the leader, and how it is undone. */
 const FAULTS = [
   { fault: 'kill', undo: 'start' },
   { fault: 'pause', undo: 'resume' },
 ] as const;
 
-/** So many trials of each fault; `tell` hears the figures of one after the other. An aborted signal ends them early. */
+/** Runs the trials of each fault, and reports one result per fault. Aborting the signal ends the trials early. */
 export async function benchFailover(
   { cluster, supervisor, reachableAddresses }: Pick<BenchTarget, 'cluster' | 'supervisor' | 'reachableAddresses'>,
   trials: number,
@@ -48,7 +47,7 @@ export async function benchFailover(
   }
 }
 
-/** The figures of some trials, at least one. */
+/** `gaps_ms` must contain at least one trial. */
 export function summarizeFailover(
   fault: FailoverResult['fault'],
   gaps_ms: readonly number[],
@@ -71,8 +70,9 @@ export function summarizeFailover(
 }
 
 /**
- * One trial, ms: from the order to the first acknowledgement by another node. The way of the order through the keeper counts, so the
- * gap is a little longer than the client's own. @throws ConcordError TIMEOUT when nothing is acknowledged any more
+ * Returns the time in ms from requesting the fault to the first acknowledgement by another node. This includes the
+ * request's path through the supervisor, so it slightly overstates the client's wait.
+ * @throws ConcordError TIMEOUT if no command is acknowledged any more
  */
 async function runTrial(
   fault: 'kill' | 'pause',
@@ -89,7 +89,7 @@ async function runTrial(
     const start = performance.now();
     await supervisor.control(fault, leader);
     try {
-      // The leader itself may have answered between the order and its end.
+      // The old leader may still respond between the request for the fault and the fault itself.
       await waitForAck(
         `a command sent after the failure of leader ${leader}`,
         () => commands.responder.node !== leader,
@@ -108,10 +108,10 @@ async function waitForAck(description: string, condition: () => boolean): Promis
     throw new ConcordError('TIMEOUT', `${description} was not acknowledged within ${FAILOVER_TIMEOUT_MS / 1000} s`);
 }
 
-/** Commands one after the other, as fast as they are answered, until they are ended. */
+/** Sends one command at a time, back to back, until it is stopped. */
 class CommandLoop {
   acknowledged = 0;
-  /** Who answers, and since when. */
+  /** The node that acknowledged the last command, and the time of its first consecutive acknowledgement. */
   responder = { node: '', since_ms: 0 };
   #isStopping = false;
   readonly #stopped: Promise<void>;

@@ -1,26 +1,24 @@
-/** What a bench found, as numbers for programs: objects whose keys are always there, null or empty where something cannot be told. */
+/** Benchmark results as in the JSON report. Every key is always present, and null or empty if it is unknown. */
 import { loadavg } from 'node:os';
 import type { ServerDurability } from './compare/servers.js';
 import type { LoadSample } from './measure.js';
 import type { CpuTime } from './proc.js';
 import { totalCpu_us } from './proc.js';
 
-/** Processor time by process, us a command; which is also ms for a thousand commands. null where it cannot be told. */
+/** CPU time per command for each process, in µs. A value is null if it cannot be measured. */
 export interface CpuByProcess {
   readonly client: number;
   readonly leader: number | null;
-  /** Of each other node, by name. */
+  /** CPU time of each node other than the leader, by node name. */
   readonly followers: Readonly<Record<string, number>>;
 }
 
-/** How noisy the machine was. */
 export interface LoadAverages {
-  /** Load average of the last minute, this bench included. */
+  /** The machine's one-minute load average, including this benchmark. */
   readonly load_before: number;
   readonly load_after: number;
 }
 
-/** Calls that failed. */
 export interface ErrorCounts {
   readonly errors: number;
   readonly error_codes: Readonly<Record<string, number>>;
@@ -29,37 +27,36 @@ export interface ErrorCounts {
 /** The results that a load on Concord and a load on another server have in common. */
 interface ThroughputResult extends LoadAverages, ErrorCounts {
   readonly in_flight: number;
-  /** Clients that took part: a depth has no more than it has commands. */
+  /** Number of clients that took part, which is at most the number of commands in flight. */
   readonly clients: number;
-  /** Bytes of a message or value. */
+  /** Size of each message or value, in bytes. */
   readonly size: number;
-  /** Duration of the measurement. */
   readonly seconds: number;
   readonly per_second: number;
   readonly p50_ms: number;
   readonly p99_ms: number;
   /** Share of one core that the load process used. Near 1, the load process is the bottleneck. */
   readonly client_core_share: number;
-  /** Cores that everything else on this machine used. */
+  /** CPU use of all other processes on this machine, in cores. */
   readonly other_cores: number | null;
-  /** Only Concord reports elections. A comparison sums those of all runs. */
+  /** Number of leader elections, which only Concord reports. A comparison sums the elections of all runs. */
   readonly elections: number;
 }
 
-/** What a load came to at one depth. */
+/** The result of a load benchmark at one number of commands in flight. */
 export interface LoadResult extends ThroughputResult {
   readonly bench: string;
-  /** Locks that all share; 0: each command has its own. */
+  /** Number of locks that the clients compete for; 0 if each command has its own lock. */
   readonly names: number;
-  /** Queues that shared the enqueues. */
+  /** Number of queues that shared the enqueues. */
   readonly queues: number;
-  /** What a sync took at least, by order of the bench; null for the disk as it is. */
+  /** The minimum sync duration that `--slow-disk` injected; null if the disk was not slowed. */
   readonly slow_disk_ms: number | null;
   readonly interrupted: boolean;
   readonly commands: number;
   readonly p999_ms: number;
   readonly max_ms: number;
-  /** From the release of a lock to the next holder; null where there is no such thing. */
+  /** Time from a lock's release until the next holder has it; null if the load has no contended locks. */
   readonly hand_over_p50_ms: number | null;
   readonly hand_over_p99_ms: number | null;
   readonly leader: string | null;
@@ -71,7 +68,6 @@ export interface LoadResult extends ThroughputResult {
   readonly rss_anon_bytes: Readonly<Record<string, number>>;
 }
 
-/** Gaps without a leader. */
 export interface FailoverResult extends LoadAverages, ErrorCounts {
   readonly bench: 'failover';
   readonly fault: 'kill' | 'pause';
@@ -80,18 +76,17 @@ export interface FailoverResult extends LoadAverages, ErrorCounts {
   readonly median_ms: number | null;
   readonly min_ms: number | null;
   readonly max_ms: number | null;
-  /** Of each trial, in their order. */
+  /** The time without service in each trial, in trial order. */
   readonly gaps_ms: readonly number[];
 }
 
-/** A cluster that nobody uses. */
 export interface IdleResult extends LoadAverages {
   readonly bench: 'idle';
-  /** Seconds before those that were measured. */
+  /** Seconds that the cluster was left to settle before the measurement. */
   readonly rest: number;
   readonly seconds: number;
   readonly interrupted: boolean;
-  /** Of one core, all nodes together. null where it cannot be told. */
+  /** CPU use of all nodes together, in percent of one core; null if it cannot be measured. */
   readonly cpu_percent: number | null;
   readonly cpu_percent_of: Readonly<Record<string, number>>;
   readonly other_cores: number | null;
@@ -100,54 +95,52 @@ export interface IdleResult extends LoadAverages {
   readonly elections: number;
 }
 
-/** One way to use the cache, or work queues. */
+/** The result of one measurement of `bench cache` or `bench work`. */
 export interface BenchStepResult extends LoadAverages {
   readonly bench: 'cache' | 'work';
   readonly what: string;
   readonly in_flight: number;
-  /** Bytes of a value. */
+  /** Size of each value or message, in bytes. */
   readonly size: number;
   readonly seconds: number;
   readonly commands: number;
   readonly per_second: number;
-  /** null where a single one is too fast to be timed. */
+  /** Null if a single operation is too fast to time. */
   readonly p50_ms: number | null;
   readonly p99_ms: number | null;
-  /** Processor time of one, of the nodes and the program together, us; null where it was not measured. */
+  /** CPU time per operation, summed over the nodes and the client; null if it was not measured. */
   readonly cpu_us: number | null;
 }
 
-/** Files that were put or read. */
 export interface FileBenchResult extends LoadAverages {
   readonly bench: 'file';
   readonly what: string;
   readonly files: number;
-  /** Bytes of each. */
+  /** Size of each file, in bytes. */
   readonly size: number;
   readonly in_flight: number;
   readonly seconds: number;
   readonly files_per_second: number;
   readonly mb_per_second: number;
-  /** null for a single one. */
+  /** Median latency per file; null if only one file was transferred. */
   readonly p50_ms: number | null;
   readonly rss_anon_bytes: Readonly<Record<string, number>>;
 }
 
-/** What one of several servers came to at one depth: medians of its runs. */
+/** The result of one server in `bench compare` at one number of commands in flight: the medians of its runs. */
 export interface ComparisonResult extends ThroughputResult {
   readonly bench: 'compare';
   readonly server: string;
   readonly version: string;
-  /** What the load asks of it. */
+  /** The server's command that the load sends, such as `SET`. */
   readonly command: string;
   readonly nodes: number;
-  /** Where a write is when it is answered. */
+  /** Where a write is stored when the server acknowledges it. */
   readonly durable: ServerDurability;
   /** The throughput of each run. */
   readonly per_second_of: readonly number[];
 }
 
-/** Any of them. */
 export type BenchResult =
   | LoadResult
   | FailoverResult
@@ -156,11 +149,10 @@ export type BenchResult =
   | FileBenchResult
   | ComparisonResult;
 
-/** How a sample was taken. */
+/** The conditions under which a sample was measured. */
 export type LoadConditions = LoadAverages &
   Pick<LoadResult, 'bench' | 'in_flight' | 'clients' | 'size' | 'names' | 'queues' | 'slow_disk_ms'>;
 
-/** The figures of a sample. */
 export function summarizeLoad(conditions: LoadConditions, sample: LoadSample): LoadResult {
   const { load_before, load_after, ...parameters } = conditions;
   const { latencies, handOvers, usage, leader, interrupted } = sample;
@@ -196,13 +188,12 @@ export function summarizeLoad(conditions: LoadConditions, sample: LoadSample): L
   };
 }
 
-/** Failed calls, counted. */
 export function countErrors(failures: ReadonlyMap<string, number>): ErrorCounts {
   const errors = [...failures.values()].reduce((sum, count) => sum + count, 0);
   return { errors, error_codes: toSortedRecord(failures, (count) => count) };
 }
 
-/** Values by name, sorted. */
+/** Converts a map to an object that is sorted by key, transforming each value with `toNumber`. */
 export function toSortedRecord<T>(
   values: ReadonlyMap<string, T>,
   toNumber: (value: T) => number,
@@ -211,7 +202,7 @@ export function toSortedRecord<T>(
   return Object.fromEntries(sorted.map(([name, value]) => [name, toNumber(value)]));
 }
 
-/** To so many decimals. */
+/** Rounds to `digits` decimal places. Returns 0 for a value that is not finite. */
 export function roundTo(value: number, digits: number): number {
   return Number.isFinite(value) ? Math.round(value * 10 ** digits) / 10 ** digits : 0;
 }
@@ -226,7 +217,7 @@ function splitCpuByProcess({ usage, leader }: LoadSample, toNumber: (time: CpuTi
   };
 }
 
-/** Processor time, us a command. */
+/** A CPU time budget per command for each process, in µs. */
 interface CpuBudget {
   readonly client: number;
   readonly leader: number;
@@ -234,8 +225,8 @@ interface CpuBudget {
 }
 
 /**
- * 70,000 commands a second are meant to fit two cores with the load on them: 28 us for each, over four processes. The leader gets
- * most, for it alone reads commands, replies, and feeds the others; 2 us stay for everybody else.
+ * The goal is 70,000 commands/s on two cores, including the load generator: 28 µs per command across four processes.
+ * The leader gets the most because only it reads commands, replies and replicates. 2 µs are left for other processes.
  */
 export const CPU_BUDGET_US: CpuBudget = { client: 6, leader: 10, follower: 5 };
 
@@ -246,26 +237,26 @@ export function sampleLoadAverage(): () => LoadAverages {
   return () => ({ load_before, load_after: load() });
 }
 
-/** Failed commands by code: `2 TIMEOUT, 1 QUEUE_FULL`. */
+/** Formats counts of failed commands by error code, as in `2 TIMEOUT, 1 QUEUE_FULL`. */
 export function formatErrorCounts(codes: Readonly<Record<string, number>>): string {
   return Object.entries(codes)
     .map(([code, count]) => `${count} ${code}`)
     .join(', ');
 }
 
-/** Three digits are as many as a bench can tell. */
+/** Rounds to three significant digits, a benchmark's precision. Values from 100 up are rounded to integers. */
 export function roundForDisplay(value: number): number {
   return value >= 100 ? Math.round(value) : Number(value.toPrecision(3));
 }
 
-/** Of at least one value. Of an even number of them, the mean of the two in the middle. */
+/** `values` must not be empty. For an even count, returns the mean of the two middle values. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   const upper = sorted[sorted.length >> 1] ?? 0;
   return sorted.length % 2 === 1 ? upper : (upper + (sorted[(sorted.length >> 1) - 1] ?? 0)) / 2;
 }
 
-/** Hears of figures as they are found, and of what is being done. */
+/** Receives the results and progress messages of a benchmark. */
 export interface BenchReporter {
   onResult(result: BenchResult): void;
   onProgress(text: string): void;

@@ -1,4 +1,4 @@
-/** `bench file`: one large file and many small ones, put on all nodes and read back. */
+/** `bench file`: writes one large file to all nodes and reads it back, then writes many small files. */
 import { randomBytes } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/types.js';
 import { type FileBenchResult, roundTo, sampleLoadAverage } from './figures.js';
@@ -9,14 +9,12 @@ import type { BenchTarget } from './target.js';
 
 const DIRECTORY = 'bench/';
 const SMALL_FILE_BYTES = 4096;
-/** Small files that are put at once. */
 const CONCURRENT_FILES = 64;
 const PIECE_BYTES = 1 << 16;
 
-/** What is measured: its figures but for the noise. */
 type FileMeasurement = Omit<FileBenchResult, 'bench' | 'load_before' | 'load_after' | 'rss_anon_bytes'>;
 
-/** Measures one after the other; `tell` hears the figures of each. An aborted signal ends it early. @throws ConcordError */
+/** Runs the measurements in sequence. Aborting the signal ends the benchmark early. @throws ConcordError */
 export async function benchFiles(
   { cluster, pids }: Pick<BenchTarget, 'cluster' | 'pids'>,
   { size, files }: { readonly size: number; readonly files: number },
@@ -84,7 +82,7 @@ function toMeasurement(
   };
 }
 
-/** So many bytes of which no two chunks are alike: a cluster keeps what is alike once. */
+/** Generates `size` bytes in which no two chunks are equal, because the cluster deduplicates equal chunks. */
 async function* generateUniqueBytes(size: number): AsyncGenerator<Buffer> {
   const random = randomBytes(PIECE_BYTES);
   for (let offset = 0; offset < size; offset += PIECE_BYTES) {

@@ -1,4 +1,4 @@
-/** `bench idle`: what a cluster costs that nobody uses. */
+/** `bench idle`: measures the CPU, memory and disk use of an idle cluster. */
 import { delay } from '../control-flow.js';
 import { type IdleResult, roundTo, sampleLoadAverage, toSortedRecord } from './figures.js';
 import { countElections, sampleEnd, sampleStart, usageBetween } from './marks.js';
@@ -6,7 +6,11 @@ import { readProcesses, readRssAnon, totalCpu_us } from './proc.js';
 import type { BenchTarget } from './target.js';
 import { createInterruptedError } from './workload.js';
 
-/** Watches for so many seconds, after so many of rest: V8 goes on compiling for up to two minutes after the start of a node. An aborted signal ends it early. @throws ConcordError CANCELLED when nothing was seen yet */
+/**
+ * Waits `rest` seconds, because V8 keeps compiling for up to two minutes after a node starts, and then measures for
+ * `seconds`. Aborting the signal ends the measurement early.
+ * @throws ConcordError CANCELLED if the measurement had not started
+ */
 export async function benchIdle(
   { cluster, pids }: Pick<BenchTarget, 'cluster' | 'pids'>,
   { rest, seconds }: { readonly rest: number; readonly seconds: number },

@@ -1,4 +1,4 @@
-/** The load process of a bench, started by it, never by hand. */
+/** Entry point of the load generator process. A benchmark starts it; it is not meant to be run by hand. */
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { serializeError } from '../cluster/talk.js';
@@ -20,21 +20,18 @@ process.on('message', (message: ToLoadProcess) => {
       (error: unknown) => sendAndExit({ type: 'failed', error: serializeError(error) }),
     );
 });
-// Whoever wanted the figures is gone.
+// The parent process is gone, so the results have no receiver.
 process.on('disconnect', () => process.exit(1));
 
-/** What is closed at the end. */
 interface Closable {
   close(): void | Promise<void>;
 }
 
-/** What makes the load, and the cluster that it is watched on. */
 interface PreparedLoad {
   readonly cluster: MonitoredCluster['cluster'];
   readonly workload: Workload;
 }
 
-/** Measures each depth in turn. */
 async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Promise<void> {
   const { kind, slow_disk_ms, size, names, queues, seconds } = request;
   const connections: Closable[] = [];
@@ -86,7 +83,7 @@ async function prepareOtherServerLoad(
   request: LoadRequest,
   connections: Closable[],
 ): Promise<PreparedLoad> {
-  // Other benches do without what it loads.
+  // Imported lazily, because only `bench compare` needs the drivers for other servers.
   const { STUB_CLUSTER, WriteWorkload, connectWriters } = await import('./compare/writes.js');
   const writers = await connectWriters(server, request.nodes, request);
   connections.push(...writers);

@@ -1,4 +1,4 @@
-/** The load process as the bench sees it. It has a processor to itself as far as there is one: nothing is drawn or printed in it. */
+/** Starts and controls the load generator. It is a separate process so that printing cannot slow it down. */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../protocol/errors.js';
@@ -9,34 +9,34 @@ import type { LoadResult } from './figures.js';
 import type { LoadParameters } from './loads.js';
 import type { LoadKind } from './workload.js';
 
-/** What to measure: the first thing that the load process is told. */
+/** What to measure. This is the first message that the load generator process receives. */
 export interface LoadRequest extends LoadParameters {
-  /** A load on a cluster of Concord, or the server that takes the writes of `bench compare`. */
+  /** The kind of load on Concord, or the other server that `bench compare` writes to. */
   readonly kind: LoadKind | OtherServerId;
   /** Addresses of the nodes. */
   readonly nodes: readonly string[];
   readonly secret: string | undefined;
-  /** Time allowed for a command. */
+  /** Timeout of each command. */
   readonly timeout_ms: number;
-  /** Processes of the nodes on this machine, by node. */
+  /** Process IDs of the nodes that run on this machine, by node name. */
   readonly pids: Readonly<Record<string, number>>;
-  /** Commands under way at once; measured one after the other. */
+  /** Numbers of commands in flight. Each gets its own measurement, in this order. */
   readonly depths: readonly number[];
   readonly clients: number;
   readonly seconds: number;
-  /** What a sync takes at least; null for the disk as it is. */
+  /** The injected minimum duration of a disk sync; null if the disk is not slowed. */
   readonly slow_disk_ms: number | null;
-  /** Leave the cluster as it was found: it is somebody's. */
+  /** If true, the load removes its data afterwards, because the cluster stays in use. */
   readonly tidy: boolean;
 }
 
-/** What the load process is told. It also ends when the channel closes. */
+/** A message to the load generator process, which also exits when the IPC channel closes. */
 export type ToLoadProcess =
   | { readonly type: 'begin'; readonly order: LoadRequest }
-  /** End early, with what there is. */
+  /** Stops early and reports what has been measured. */
   | { readonly type: 'stop' };
 
-/** What the load process tells; after `done` or `failed` it ends. */
+/** A message from the load generator process, which exits after `done` or `failed`. */
 export type FromLoadProcess =
   | { readonly type: 'begun'; readonly depth: number }
   | { readonly type: 'measured'; readonly figures: LoadResult }
@@ -45,20 +45,20 @@ export type FromLoadProcess =
 
 const LOAD_PROGRAM = fileURLToPath(new URL('./load-main.js', import.meta.url));
 
-/** Longer than it takes to empty a queue that is half full; then the load process is killed. */
+/** The load generator is killed if it takes longer to stop. This is enough to drain a half-full queue. */
 const STOP_TIMEOUT_MS = 60_000;
 
-/** Runs a load in a process of its own and passes on what it tells. An aborted signal ends it early. @throws ConcordError */
+/** Runs a load in a child process and forwards its events. Aborting the signal ends it early. @throws ConcordError */
 export function runLoadProcess(
   order: LoadRequest,
   signal: AbortSignal,
   onEvent: (event: Extract<FromLoadProcess, { readonly type: 'begun' | 'measured' }>) => void,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
-    // Detached: keys pressed in the terminal reach this process only, which ends the load in good order.
+    // Detached, so that Ctrl-C reaches only this process, which then stops the load generator gracefully.
     const child = fork(LOAD_PROGRAM, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
     let killTimer: NodeJS.Timeout | undefined;
-    // What goes wrong with a process that has ended is told by its end.
+    // Ignore send errors: if the child has exited, its `close` event reports that.
     const send = (message: ToLoadProcess) => child.connected && child.send(message, () => {});
     const stop = () => {
       send({ type: 'stop' });

@@ -1,31 +1,26 @@
-/** What the clients of a bench do: enqueues that are dequeued again in between, or reads over a queue that stays as it is; locks: lock-load.ts. */
+/** Creates the workloads of `bench queue`, `bench read` and `bench lock`. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { BenchQueues } from './bench-queues.js';
 import { LockWorkload } from './lock-load.js';
 import type { LoadKind, Workload } from './workload.js';
 
-/** Enqueued before the queues are emptied: half of what one may hold, in number and in bytes. */
+/** The queues are drained at half of a queue's capacity, in messages or in bytes. */
 const MESSAGES_MAX = 500_000;
 const BYTES_MAX = 512 << 20;
-/** Messages in the queue while its size is read. */
 export const READ_BENCH_QUEUE_LENGTH = 100;
 
-/** What a load is made of. */
 export interface LoadParameters {
-  /** Bytes of a message. */
+  /** Size of each message, in bytes. */
   readonly size: number;
-  /** Locks shared by all; 0: none is. */
+  /** Number of locks that the clients compete for; 0 for no contention. */
   readonly names: number;
-  /** Queues that share the enqueues. */
   readonly queues: number;
 }
 
-/** Messages of this size that are enqueued before a queue is emptied. */
 export function messagesBeforeDrain(size: number): number {
   return Math.min(MESSAGES_MAX, Math.ceil(BYTES_MAX / Math.max(1, size)));
 }
 
-/** The load of a kind, by these clients. */
 export function createWorkload(
   kind: LoadKind,
   clients: readonly Cluster[],
@@ -41,7 +36,6 @@ export function createWorkload(
   }
 }
 
-/** Durable enqueues. */
 function createEnqueueLoad(queues: BenchQueues, size: number): Workload {
   return {
     group: queues.group,
@@ -55,7 +49,6 @@ function createEnqueueLoad(queues: BenchQueues, size: number): Workload {
   };
 }
 
-/** Linearizable reads of the queue's size. */
 function createSizeReadLoad(queues: BenchQueues, clients: readonly Cluster[]): Workload {
   const calls = clients.map((client) => client.queue()).map((queue) => () => queue.size());
   return {

@@ -1,18 +1,16 @@
-/** Locks under load: every place of the pipeline acquires a lock and releases it, its own one or one that it shares with others. */
+/** The workload of `bench lock`: each pipeline slot repeatedly acquires and releases its own or a shared lock. */
 import { performance } from 'node:perf_hooks';
 import type { Cluster, NamedLock } from '../../protocol/client/types.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LatencyHistogram } from './histogram.js';
 import type { Workload } from './workload.js';
 
-/** A lock of the bench, and who gave it back last. */
 interface BenchLock {
   readonly name: string;
-  /** When its holder began to give it back; NaN while nobody does. */
+  /** When the holder started to release the lock; NaN if no release is in progress. */
   releasedAt_ms: number;
 }
 
-/** Cycles of acquire and release. */
 export class LockWorkload implements Workload {
   readonly group = COORDINATION_GROUP;
   readonly handOvers: LatencyHistogram | null;
@@ -21,7 +19,7 @@ export class LockWorkload implements Workload {
   readonly #now: () => number;
   #isRecording = false;
 
-  /** `names`: so many locks are shared by all places; 0: each place has its own. */
+  /** `lockCount` is the number of locks that all pipeline slots share. If it is 0, each slot has its own lock. */
   constructor(clients: readonly Cluster[], lockCount: number, now: () => number = () => performance.now()) {
     this.#clients = clients;
     this.#lockCount = lockCount;
@@ -48,13 +46,13 @@ export class LockWorkload implements Workload {
 
   async #cycle(handle: NamedLock, lock: BenchLock): Promise<void> {
     const held = await handle.acquire();
-    // Somebody who finds it free has it from nobody.
+    // If no release was in progress, the lock was free, so there is no handover to record.
     if (this.#isRecording && !Number.isNaN(lock.releasedAt_ms))
       this.handOvers?.record(this.#now() - lock.releasedAt_ms);
     const releasedAt_ms = this.#now();
     lock.releasedAt_ms = releasedAt_ms;
     await held.release();
-    // The next holder may be giving it back already.
+    // The next holder may already have started its own release.
     if (lock.releasedAt_ms === releasedAt_ms) lock.releasedAt_ms = Number.NaN;
   }
 }

@@ -1,16 +1,16 @@
 /**
- * What the processes under load have used between two moments. The load goes on before, between and after the two, so what counts is
- * the rate; numbers that a node tells of itself come a little late and are scaled by the node's own clock.
+ * Measures the resource usage of the processes under load between two samples. The load runs throughout, so only rates
+ * matter. A node's own metrics arrive slightly late, and are therefore scaled by that node's clock.
  */
 import type { Cluster } from '../../protocol/client/types.js';
 import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/metrics.js';
 import { type CpuTime, readMachineCpu_us, readOwnCpu, readProcessCpu, readProcesses, totalCpu_us } from './proc.js';
 
-/** Time that a node may take to tell, ms: one that is busy takes a while, one that is dead is left out. */
+/** A busy node is slow to return its metrics. A node that exceeds this timeout is left out. */
 const METRICS_TIMEOUT_MS = 3000;
 const METRIC_PATTERNS = ['*_seconds*', 'elections_started_total'];
 
-/** What a node tells of itself, since its start. */
+/** The counters that a node reports about itself, cumulative since its start. */
 export interface NodeCounters {
   readonly uptime_ms: number;
   readonly cpu: CpuTime;
@@ -18,53 +18,47 @@ export interface NodeCounters {
   readonly elections: number;
 }
 
-/** One moment. */
+/** The cumulative resource usage of all processes at one moment. */
 export interface UsageSample {
   readonly at_ms: number;
-  /** This process. */
   readonly clientCpu: CpuTime;
-  /** By node, as far as the kernel of this machine knows them. */
   readonly cpuByLocalNode: ReadonlyMap<string, CpuTime>;
   readonly machine_us: number | null;
-  /** By node, as far as they answered. */
+  /** Only nodes that responded have an entry. */
   readonly countersByNode: ReadonlyMap<string, NodeCounters>;
 }
 
-/** What was used in some time. */
 export interface ResourceUsage {
   readonly ms: number;
   readonly clientCpu: CpuTime;
-  /** By node. */
   readonly cpuByNode: ReadonlyMap<string, CpuTime>;
-  /** Syncs by node; no whole numbers, for they are scaled. */
+  /** Disk syncs by node. The counts are fractional because they are scaled to the interval. */
   readonly syncs: ReadonlyMap<string, number>;
-  /** Processor time of everything else on this machine; null where that cannot be told. */
+  /** CPU time of all other processes on this machine; null if it cannot be measured. */
   readonly others_us: number | null;
 }
 
-/** What is asked of the cluster. */
 export type MetricsSource = Pick<Cluster, 'members' | 'admin'>;
 
-/** Looks at the nodes, of which these run on this machine: the far ones first, so that the time that counts begins last. */
+/** Samples the start of an interval. Queries the nodes first, so that the time for that is not measured. */
 export async function sampleStart(cluster: MetricsSource, pids: ReadonlyMap<string, number>): Promise<UsageSample> {
   const counters = await fetchCounters(cluster);
   return { ...sampleLocalProcesses(pids), countersByNode: counters };
 }
 
-/** The same at the end of the time that counts. */
+/** Samples the end of an interval. Queries the nodes last, so that the time for that is not measured. */
 export async function sampleEnd(cluster: MetricsSource, pids: ReadonlyMap<string, number>): Promise<UsageSample> {
   const local = sampleLocalProcesses(pids);
   return { ...local, countersByNode: await fetchCounters(cluster) };
 }
 
-/** What was used from one mark to the other. */
 export function usageBetween(from: UsageSample, to: UsageSample): ResourceUsage {
   const ms = to.at_ms - from.at_ms;
   const cpuByNode = new Map<string, CpuTime>();
   const syncs = new Map<string, number>();
   for (const [node, after] of to.countersByNode) {
     const before = from.countersByNode.get(node);
-    // A node that was started again meanwhile counts from zero.
+    // Skip a node that restarted during the interval, because its counters were reset.
     if (before === undefined || after.uptime_ms <= before.uptime_ms) continue;
     const scale = ms / (after.uptime_ms - before.uptime_ms);
     syncs.set(node, (after.syncs - before.syncs) * scale);
@@ -75,7 +69,7 @@ export function usageBetween(from: UsageSample, to: UsageSample): ResourceUsage 
     if (before !== undefined) cpuByNode.set(node, difference(before, after));
   }
   const clientCpu = difference(from.clientCpu, to.clientCpu);
-  // Nodes of other machines are not among the processes of this one.
+  // Only nodes on this machine count towards the machine's CPU time.
   const measured_us = [...to.cpuByLocalNode.keys()].reduce(
     (sum, node) => sum + totalCpu_us(cpuByNode.get(node)),
     totalCpu_us(clientCpu),
@@ -90,7 +84,6 @@ export function usageBetween(from: UsageSample, to: UsageSample): ResourceUsage 
   };
 }
 
-/** Two times together. */
 export function addUsage(a: ResourceUsage, b: ResourceUsage): ResourceUsage {
   return {
     ms: a.ms + b.ms,
@@ -101,7 +94,7 @@ export function addUsage(a: ResourceUsage, b: ResourceUsage): ResourceUsage {
   };
 }
 
-/** Elections that nodes have started from one mark to the other; those of a node that was started again meanwhile count from zero. */
+/** Counts the elections that nodes started between two samples. A node that restarted counts from zero. */
 export function countElections(from: UsageSample, to: UsageSample): number {
   let elections = 0;
   for (const [node, { elections: after, uptime_ms }] of to.countersByNode) {
@@ -125,12 +118,11 @@ async function fetchCounters(cluster: MetricsSource): Promise<Map<string, NodeCo
     counters.set(node, parseCounters(responses.flatMap(({ value }) => value as readonly MetricRow[])));
   };
   const connected = cluster.members.filter((member) => member.connected);
-  // Who does not answer is left out, as the figures then show.
+  // A node that does not respond is left out, which is visible in the results.
   await Promise.all(connected.map(({ id }) => fetchNode(id).catch(() => {})));
   return counters;
 }
 
-/** What the rows of a node say. */
 export function parseCounters(rows: readonly MetricRow[]): NodeCounters {
   const value = (metric: MetricName, suffix = '', mode?: string) =>
     rows
@@ -147,7 +139,7 @@ export function parseCounters(rows: readonly MetricRow[]): NodeCounters {
   };
 }
 
-/** `a + factor * b`. */
+/** Returns `a + factor * b`. */
 function sum(a: CpuTime, b: CpuTime, factor = 1): CpuTime {
   return { user_us: a.user_us + factor * b.user_us, system_us: a.system_us + factor * b.system_us };
 }

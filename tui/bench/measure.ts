@@ -1,4 +1,4 @@
-/** One measurement: load at one depth until all the time has been measured, in several stretches when the cluster fills up meanwhile. */
+/** Measures a workload at one depth (calls in flight). If the queues fill up, it drains them and continues. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { delay } from '../control-flow.js';
 import { LatencyHistogram } from './histogram.js';
@@ -8,41 +8,34 @@ import { readProcesses, readRssAnon } from './proc.js';
 import type { Workload } from './workload.js';
 import { createInterruptedError } from './workload.js';
 
-/** Load before each stretch that counts, ms: code gets compiled, buffers and windows grow. A short stretch has twice its own length. */
+/** Warm-up before each interval, for JIT compilation and buffer growth. It is at most twice the measured time. */
 const WARM_UP_MS_MAX = 2000;
 const WARM_UP_POLL_MS = 20;
 
-/** The cluster as it is watched while it is under load. */
 export interface MonitoredCluster {
-  /** A client that makes none of the calls. */
+  /** A client that only monitors the cluster and generates no load. */
   readonly cluster: Pick<Cluster, 'members' | 'admin' | 'leaderOf'>;
-  /** Of the nodes on this machine. */
+  /** Process IDs of the nodes that run on this machine, by node name. */
   readonly pids: ReadonlyMap<string, number>;
 }
 
-/** What was measured at one depth. */
 export interface LoadSample {
-  /** What was answered in the time that counts. */
+  /** Latencies of the calls that completed during the measured intervals. */
   readonly latencies: LatencyHistogram;
   readonly usage: ResourceUsage;
-  /** From the release of a lock to the next holder; null where there is no such thing. */
+  /** Times from a lock's release until the next holder has it; null if the load has no contended locks. */
   readonly handOvers: LatencyHistogram | null;
-  /** The leader of the group that has most to do, at its end, or ''. */
+  /** The leader of the busiest Raft group at the end of the measurement, or '' if it has none. */
   readonly leader: string;
-  /** From the first call to the last, the ones that do not count among them. */
+  /** Number of elections from the first call to the last, including the warm-up. */
   readonly elections: number;
-  /** Failed calls by code, those that do not count among them. */
+  /** Failed calls by error code, including those of the warm-up. */
   readonly failures: ReadonlyMap<string, number>;
-  /** Bytes by node at the end. */
   readonly finalRssAnonBytes: ReadonlyMap<string, number>;
-  /** It ended before its time. */
   readonly interrupted: boolean;
 }
 
-/**
- * Measures for so many seconds. An aborted signal ends it early: with what was measured so far, or with CANCELLED when that is
- * nothing. @throws ConcordError
- */
+/** Aborting the signal ends the measurement early. @throws ConcordError CANCELLED if nothing was measured yet */
 export async function measureWorkload(
   { cluster, pids }: MonitoredCluster,
   workload: Workload,
@@ -77,7 +70,7 @@ export async function measureWorkload(
       workload.recordFailures?.(pipeline.failureCount, pipeline.firstFailure);
       for (const [code, count] of pipeline.failuresByCode) failures.set(code, (failures.get(code) ?? 0) + count);
     }
-    // So many calls failed that further stretches would come to nothing either.
+    // After too many failed calls, further intervals would fail too.
     hasGivenUp = pipeline.hasTooManyFailures;
   }
   if (usage === null) throw createInterruptedError();
@@ -94,14 +87,14 @@ export async function measureWorkload(
   };
 }
 
-/** Large messages fill the queue soon: most of what fits is for measuring. */
+/** Stops after a quarter of `calls_max`, because large messages fill the queue and most must be left to measure. */
 async function warmUp(ms: number, pipeline: CallPipeline, calls_max: number, signal: AbortSignal): Promise<void> {
   const deadline = performance.now() + ms;
   const isWarm = () => pipeline.isDone || performance.now() > deadline || pipeline.successCount >= calls_max / 4;
   while (!isWarm() && !signal.aborted) await waitWhileRunning(WARM_UP_POLL_MS, pipeline, signal);
 }
 
-/** Lets time pass, less when the pipeline ends before or the signal is aborted. */
+/** Waits for `ms`, or until the pipeline ends or the signal is aborted. */
 async function waitWhileRunning(ms: number, pipeline: Pick<CallPipeline, 'ended'>, signal: AbortSignal): Promise<void> {
   const timer = new AbortController();
   await Promise.race([delay(ms, AbortSignal.any([signal, timer.signal])), pipeline.ended]);

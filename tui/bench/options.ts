@@ -1,4 +1,4 @@
-/** The options of `concord bench`, kind by kind. */
+/** The subcommands of `concord bench` and their options. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -7,29 +7,28 @@ import { parseDuration } from '../grammar/value.js';
 import { addGlobalOptions, type GlobalOptions } from '../options.js';
 import { type LoadParameters, READ_BENCH_QUEUE_LENGTH } from './loads.js';
 
-/** The kinds of bench. */
 export const BENCH_KINDS = ['queue', 'read', 'lock', 'cache', 'work', 'file', 'failover', 'idle', 'compare'] as const;
 export type BenchKind = (typeof BENCH_KINDS)[number];
 
-/** What to measure. A kind takes those that mean something to it. */
+/** The options of all benchmarks. Each benchmark uses only those that apply to it. */
 export interface BenchOptions extends LoadParameters {
-  /** Commands under way at once, of all clients together; measured one after the other. */
+  /** Numbers of commands in flight across all clients. Each gets its own measurement. */
   readonly inFlight: readonly number[];
-  /** Time measured for each depth, after the warm-up, s. */
+  /** Duration of each measurement, excluding the warm-up. */
   readonly seconds: number;
-  /** Time that nothing is asked of a cluster before it is measured, s. */
+  /** Seconds for which the cluster is left idle before it is measured. */
   readonly rest: number;
-  /** Connections, each with a session of its own. */
+  /** Number of connections, each with its own session. */
   readonly clients: number;
-  /** Processor time beside its budget. */
+  /** If true, the report compares the CPU time of each process with its budget. */
   readonly profile: boolean;
-  /** What a sync takes at least, ms; 0 for the disk as it is. */
+  /** The injected minimum duration of a disk sync, in ms; 0 if the disk is not slowed. */
   readonly slowDisk: number;
-  /** Of each fault. */
+  /** Number of trials per kind of fault. */
   readonly trials: number;
-  /** Small files. */
+  /** Number of small files. */
   readonly files: number;
-  /** Turns of each server. */
+  /** Number of runs per server in `bench compare`. */
   readonly runs: number;
 }
 
@@ -48,7 +47,6 @@ const LOAD_DEFAULTS: BenchOptions = {
   runs: 0,
 };
 
-/** The options of each kind when none is given. */
 export const BENCH_DEFAULTS: Readonly<Record<BenchKind, BenchOptions>> = {
   queue: LOAD_DEFAULTS,
   read: LOAD_DEFAULTS,
@@ -69,10 +67,9 @@ const RUNS_MAX = 100;
 const NAMES_MAX = 10_000;
 const QUEUES_MAX = 1000;
 const SLOW_DISK_MS_MAX = 1000;
-/** A body carries some bytes besides the message. */
+/** Leaves 64 bytes of a request body for the fields other than the message. */
 const MESSAGE_BYTES_MAX = LIMITS.body_bytes_max - 64;
 
-/** The subcommands: `concord bench queue`, and so on. */
 export function createBenchCommands(): [BenchKind, Command][] {
   return BENCH_KINDS.map((kind) => {
     const command = new Command(kind).description(DESCRIPTIONS[kind]);
@@ -137,7 +134,6 @@ function createOptions(kind: BenchKind): Option[] {
   }[kind];
 }
 
-/** What `concord bench` says of itself. */
 export const BENCH_DESCRIPTION = 'measure throughput, latency, failover time and idle cost';
 
 function secondsOption(help: string): Option {
@@ -206,7 +202,7 @@ const HELP: Readonly<Record<BenchKind, readonly string[]>> = {
   ],
 };
 
-/** The bench's own among all options. @throws ConcordError USAGE when they do not go together */
+/** Extracts the benchmark's options and applies its defaults. @throws ConcordError USAGE if options conflict */
 export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Partial<BenchOptions>): BenchOptions {
   const { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs } = {
     ...BENCH_DEFAULTS[kind],

@@ -1,40 +1,36 @@
-/** Keeps calls under way, always the same number: each is followed by the next one as soon as it is answered. */
+/** Keeps a constant number of calls in flight: each slot makes its next call as soon as the last one completes. */
 import { performance } from 'node:perf_hooks';
 import { ConcordError } from '../../protocol/errors.js';
 import { createDeferred } from '../control-flow.js';
 import type { LatencyHistogram } from './histogram.js';
 
-/** A place whose call failed waits so long before the next one, ms: a cluster that refuses is not flooded. */
+/** Delay before a slot's next call after a failure, so that a cluster that rejects calls is not flooded. */
 const FAILURE_BACKOFF_MS = 5;
-/** Failures after which a pipeline ends. */
+/** A pipeline continues after a failed call, but stops once this many calls have failed. */
 export const PIPELINE_FAILURES_MAX = 1000;
 
-/** What to call, and how much of it. */
 export interface PipelineOptions {
-  /** Ways to make the call, one a client. The places of the pipeline are dealt out to them in turn. */
+  /** Functions that make the call, one per client. They are assigned to the pipeline's slots round-robin. */
   readonly calls: readonly (() => Promise<unknown>)[];
-  /** Calls under way at once. */
+  /** Number of calls in flight. */
   readonly depth: number;
-  /** Calls in all. */
   readonly calls_max: number;
 }
 
-/** A pipeline. Calls that fail are counted, and it goes on up to a number of them. */
 export class CallPipeline {
   readonly #ended = createDeferred();
-  /** Resolves when nothing is under way any more. */
+  /** Resolves when the pipeline has stopped and no call is in flight. */
   readonly ended = this.#ended.promise;
   readonly #now: () => number;
   readonly #failuresByCode = new Map<string, number>();
   #remainingCalls: number;
-  /** Places that still have a call under way, or will have one. */
   #activeSlots = 0;
   #successCount = 0;
   #failureCount = 0;
   #firstFailure: ConcordError | null = null;
   #latencies: LatencyHistogram | null = null;
 
-  /** Starts at once. `now` in ms. */
+  /** Starts making calls immediately. `now` returns the time in ms. */
   constructor(options: PipelineOptions, now: () => number = () => performance.now()) {
     this.#now = now;
     this.#remainingCalls = options.calls_max;
@@ -47,53 +43,47 @@ export class CallPipeline {
     if (options.depth === 0) this.#ended.resolve();
   }
 
-  /** Calls that were answered so far. */
   get successCount(): number {
     return this.#successCount;
   }
 
-  /** Failed calls. */
   get failureCount(): number {
     return this.#failureCount;
   }
 
-  /** Failed calls by code. */
   get failuresByCode(): ReadonlyMap<string, number> {
     return this.#failuresByCode;
   }
 
-  /** Nothing is under way any more. */
   get isDone(): boolean {
     return this.#activeSlots === 0;
   }
 
-  /** It has ended because too many calls failed. */
   get hasTooManyFailures(): boolean {
     return this.#failureCount >= PIPELINE_FAILURES_MAX;
   }
 
-  /** The first failure. */
   get firstFailure(): ConcordError | null {
     return this.#firstFailure;
   }
 
-  /** Records what is answered from now on; null for nothing. */
+  /** Records the latencies of calls that complete from now on. Null stops the recording. */
   recordInto(latencies: LatencyHistogram | null): void {
     this.#latencies = latencies;
   }
 
-  /** Waits for the end. @throws ConcordError the first failure, if a call has failed */
+  /** Waits until the pipeline has ended. @throws ConcordError the first failure, if any call failed */
   async finish(): Promise<void> {
     await this.ended;
     if (this.#firstFailure !== null) throw this.#firstFailure;
   }
 
-  /** Makes no further call. */
+  /** Starts no more calls. Calls in flight still complete. */
   stop(): void {
     this.#remainingCalls = 0;
   }
 
-  /** One place in the pipeline. What it needs is made once, so that a call costs this process as little as may be. */
+  /** Runs one slot. Its callbacks are created once, to keep the overhead per call low. */
   #runSlot(call: () => Promise<unknown>): void {
     let started = 0;
     const next = () => {

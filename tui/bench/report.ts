@@ -1,4 +1,4 @@
-/** What a bench found as tables for people, in 80 columns. */
+/** Formats benchmark results as human-readable tables of 80 columns. */
 import { ownValue } from '../../protocol/records.js';
 import { formatSize } from '../spelling.js';
 import { formatTable, type TableRow } from '../words/table.js';
@@ -31,7 +31,7 @@ const STEP_LABELS: ReadonlyMap<string, string> = new Map([
   ['enqueues, beside it', 'enqueues, for comparison'],
 ]);
 
-/** Figures of one kind of bench, at least one. `profile`: processor time beside its budget. */
+/** Formats the results of one kind of benchmark. `profile` adds a comparison of CPU time with its budget. */
 export function formatBenchReport(results: readonly BenchResult[], profile: boolean): string {
   const [first] = results;
   switch (first?.bench) {
@@ -112,7 +112,6 @@ function toCostRow(result: LoadResult): TableRow {
   };
 }
 
-/** What must not be overlooked. */
 function formatWarnings(results: readonly LoadResult[]): string[] {
   const notes: string[] = [];
   for (const { in_flight, errors, error_codes, elections, interrupted } of results) {
@@ -124,7 +123,7 @@ function formatWarnings(results: readonly LoadResult[]): string[] {
   return notes;
 }
 
-/** A row for each process, and one for all together. */
+/** Returns a row of CPU time for each process, and a row for their total. */
 function toProfileRows({ in_flight, leader, cpu_us, cpu_user_us, cpu_system_us, budget_us }: LoadResult): TableRow[] {
   const row = (process: string, select: (cpu: CpuByProcess) => number | null, budget: number): TableRow => {
     const us = select(cpu_us);

@@ -1,23 +1,22 @@
-/** Benches that measure one thing after the other, each told as soon as it is done. */
+/** Runs a benchmark that is a sequence of measurements, and reports each result as soon as it is ready. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type BenchStepResult, roundTo, sampleLoadAverage } from './figures.js';
 import { LatencyHistogram } from './histogram.js';
 import { CallPipeline } from './pipeline.js';
 import { createInterruptedError } from './workload.js';
 
-/** Load before what counts: code gets compiled, buffers and windows grow. */
+/** Duration of the unmeasured load that lets the JIT compile code and lets buffers and windows grow. */
 export const WARM_UP_MS = 1000;
 
-/** What a step came to. */
 export type StepMeasurement = Pick<BenchStepResult, 'what' | 'in_flight'> & {
   readonly latencies: LatencyHistogram | null;
   readonly count: number;
   readonly ms: number;
-  /** Processor time of all that took part, where that was measured, us. */
+  /** Total CPU time of all participating processes, if it was measured. */
   readonly cpu_us?: number | null;
 };
 
-/** Goes through the steps; `tell` hears the figures of one after the other. An aborted signal ends it early. @throws ConcordError */
+/** Runs the steps in order. Aborting the signal ends the benchmark early. @throws ConcordError */
 export async function measureSteps(
   { bench, size }: Pick<BenchStepResult, 'bench' | 'size'>,
   steps: readonly (() => Promise<StepMeasurement>)[],
@@ -40,7 +39,6 @@ export async function measureSteps(
   }
 }
 
-/** Calls through the client library, so many under way at once, for so long. */
 export async function measurePipelined(
   what: string,
   depth: number,

@@ -1,4 +1,4 @@
-/** The cluster that a bench is about: one made for it, or the one that its user names. */
+/** Opens the cluster for a benchmark: a temporary cluster, or the one that `--connect` names. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -11,26 +11,24 @@ import { createClusterHandle } from '../plain/line-mode.js';
 import { fetchNodeState } from '../session/first-start.js';
 import { isLocalNode } from './proc.js';
 
-/** How long the nodes of a cluster of its own may take to agree, and those of another to answer as far as they run, ms. */
+/** How long to wait for a temporary cluster to settle, and for the running nodes of another cluster to respond. */
 const SETTLE_TIMEOUT_MS = 30_000;
 const CONNECT_TIMEOUT_MS = 2000;
 const POLL_INTERVAL_MS = 20;
 
-/** A cluster, and a client of it that puts no load on it. */
+/** The cluster under test, with a client that generates no load. */
 export interface BenchTarget {
   readonly cluster: Cluster;
-  /** Of the nodes that were made for this bench and go with it; null for somebody else's. */
+  /** The supervisor of the benchmark's temporary cluster; null for an existing cluster. */
   readonly supervisor: Supervisor | null;
-  /** Addresses of the nodes that can be reached. */
   readonly reachableAddresses: readonly string[];
-  /** Shown to them, where they ask for one. */
   readonly secret: string | undefined;
-  /** Processes of the nodes on this machine, by node. */
+  /** Process IDs of the nodes that run on this machine, by node name. */
   readonly pids: ReadonlyMap<string, number>;
   close(): Promise<void>;
 }
 
-/** Makes a cluster, whose nodes take these faults, or connects to that of --connect. @throws ConcordError */
+/** Starts a temporary cluster in the given fault mode, unless `--connect` is set. @throws ConcordError */
 export async function openBenchTarget(options: GlobalOptions, faults: FaultMode): Promise<BenchTarget> {
   const temp = options.connect.length === 0;
   const handle = createClusterHandle({ ...options, temp, follow: true }, faults);
@@ -52,7 +50,7 @@ export async function openBenchTarget(options: GlobalOptions, faults: FaultMode)
   }
 }
 
-/** All nodes of a cluster made for the bench, also one whose connection is lost at the moment: the machine may be busy. */
+/** Lists all nodes of the temporary cluster, even one that is briefly disconnected because the machine is busy. */
 function listSupervisedNodes({ nodes }: Pick<Supervisor, 'nodes'>): Pick<BenchTarget, 'reachableAddresses' | 'pids'> {
   return {
     reachableAddresses: nodes.map(({ address }) => address),
@@ -71,8 +69,9 @@ async function listReachableNodes(cluster: Cluster): Promise<Pick<BenchTarget, '
 }
 
 /**
- * Waits until so many nodes are there, agree on leaders, are brought up to date, and each leads its share of the shards: what is left of
- * that would go on under load. @throws ConcordError START_FAILED
+ * Waits until `count` nodes are connected, agree on the leaders, are caught up and lead their share of the shards.
+ * Otherwise that work would continue during the measurement.
+ * @throws ConcordError START_FAILED
  */
 export async function waitUntilSettled(cluster: Cluster, count: number): Promise<void> {
   const isSettled = async () => {
@@ -86,7 +85,7 @@ export async function waitUntilSettled(cluster: Cluster, count: number): Promise
   throw new ConcordError('START_FAILED', message);
 }
 
-/** True when all answer, and those that take part in the group have the same leader in the same term, and have applied the same. */
+/** True if all nodes responded, and the Raft group's replicas agree on leader and term and applied all entries. */
 export function hasConverged(states: readonly (Pick<NodeState, 'groups'> | null)[], group: string): boolean {
   if (states.includes(null)) return false;
   const views = states.map((state) => state?.groups[group]).filter((view) => view !== undefined);
@@ -104,7 +103,7 @@ export function hasConverged(states: readonly (Pick<NodeState, 'groups'> | null)
   );
 }
 
-/** True when leaders are handed over no more. */
+/** True if no node leads more than its share of the shards, so that no leadership transfer is due. */
 function isLeadershipBalanced(states: readonly (NodeState | null)[]): boolean {
   const shardsOf = (state: NodeState | null) =>
     Object.entries(state?.groups ?? {}).filter(([group]) => group !== COORDINATION_GROUP);
@@ -116,7 +115,7 @@ function isLeadershipBalanced(states: readonly (NodeState | null)[]): boolean {
   });
 }
 
-/** Some nodes of somebody else's cluster may be down: it is measured as it is. */
+/** Waits briefly for all nodes and a leader. An existing cluster with nodes down is measured as it is. */
 async function waitForConnections(cluster: Cluster): Promise<void> {
   const isConnected = () =>
     cluster.members.every((member) => member.connected) && cluster.leaderOf(cluster.groupOf()) !== '';

@@ -1,4 +1,4 @@
-/** `bench work`: messages taken and acknowledged by a worker, what results, events and limits cost them, and how soon a worker that waits is given the next. */
+/** `bench work`: measures worker throughput, the cost of results, events and limits, and the delivery latency. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster, QueueSettings } from '../../protocol/client/types.js';
@@ -12,17 +12,16 @@ import { measureSteps, type StepMeasurement, WARM_UP_MS } from './steps.js';
 import type { BenchTarget } from './target.js';
 
 const QUEUE = 'bench';
-/** In the same shard: what stands in braces says where a queue is. */
+/** A queue in the same shard as `QUEUE`, because the name in braces determines the shard. */
 const BASELINE_QUEUE = `{${QUEUE}} beside`;
-/** Messages that a worker has in hand at once. */
 const WORKER_CONCURRENCY = 64;
-/** For each second: more than a worker gets done. */
+/** Messages to prefill per second of the benchmark, which is more than a worker can process. */
 const PREFILL_PER_S = 80_000;
 const MESSAGES_MAX = 500_000;
 const BYTES_MAX = 512 << 20;
-/** Nodes that have just been filled have yet to compile what workers need, ms. */
+/** Longer than the usual warm-up, because the freshly filled nodes have not yet compiled the delivery code. */
 const WORK_WARM_UP_MS = 3 * WARM_UP_MS;
-/** What a queue can be told besides, and what a worker finds then. Queues that are told nothing come first: what others beside them use costs them nothing. */
+/** Queue settings and worker results to measure. The defaults come first, so other variants cannot slow them. */
 const VARIANTS: readonly {
   readonly what: string;
   readonly settings: Partial<QueueSettings>;
@@ -34,10 +33,10 @@ const VARIANTS: readonly {
   { what: 'the same, with limits', settings: { concurrency: 10_000, rate: 100_000 } },
 ];
 const DEFAULT_SETTINGS = { keep_ms: 0, rate: 0, concurrency: 0 };
-/** After a message, until its worker waits for the next one, ms. */
+/** Delay after each message, so that the worker is idle again before the next one. */
 const IDLE_PAUSE_MS = 3;
 
-/** Measures each for so many seconds; `tell` hears the figures of one after the other. An aborted signal ends it early. @throws ConcordError */
+/** Runs each measurement for `seconds`. Aborting the signal ends the benchmark early. @throws ConcordError */
 export async function benchWork(
   { reachableAddresses, secret, pids }: Pick<BenchTarget, 'reachableAddresses' | 'secret' | 'pids'>,
   { size, seconds }: { readonly size: number; readonly seconds: number },
@@ -80,7 +79,7 @@ export async function benchWork(
           baseline = enqueued;
           return delivered;
         },
-        // Measured in turns with them: after a pause an enqueue takes longer as well.
+        // The baseline enqueues were interleaved with the deliveries, because an enqueue is also slower after a pause.
         async () => baseline as StepMeasurement,
       ],
       signal,
@@ -106,7 +105,7 @@ async function purgeQueue(client: Cluster, queue: string): Promise<void> {
     [, remaining] = (await client.command('queue.purge', [''], { queue })).value as [number, number];
 }
 
-/** A worker does nothing but return, with so many messages in hand, until the time is over or all are done. */
+/** Measures a worker whose handler returns immediately, until `ms` has passed or all messages are done. */
 async function measureWorker(
   client: Cluster,
   messages: number,
@@ -133,7 +132,7 @@ async function measureWorker(
   return { in_flight: WORKER_CONCURRENCY, latencies: null, count, ms: elapsed, cpu_us };
 }
 
-/** From the produce of a message to the worker that waits for it, one message at a time; and in turns with them, enqueues for which nobody waits. */
+/** Measures the latency from a produce to an idle worker, interleaved with baseline enqueues that have no worker. */
 async function measureDelivery(
   producer: Cluster,
   worker: Cluster,
@@ -145,7 +144,7 @@ async function measureDelivery(
   let onDelivery = () => {};
   const working = worker.queue(QUEUE).work(() => onDelivery(), { signal: stop.signal });
   const began = performance.now();
-  /** For a call that begins now: records how long it took, once there is no more to compile. */
+  /** Starts timing a call. The returned function records the latency, unless the call began during the warm-up. */
   const startTimer = (histogram: LatencyHistogram) => {
     const started = performance.now();
     return () => {

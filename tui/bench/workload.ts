@@ -1,31 +1,29 @@
-/** What a bench asks of a load: calls to make, and what is to hold before and after. */
+/** The interface between a benchmark and its workload: the calls to make, and hooks for setup and verification. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { LatencyHistogram } from './histogram.js';
 
-/** The kinds of load. */
 export type LoadKind = 'queue' | 'read' | 'lock';
 
 /** A load on a cluster. It implements only the hooks that it needs. */
 export interface Workload {
-  /** The group that has most to do. */
+  /** The Raft group that gets most of the load. */
   readonly group: string;
-  /** From the release of a lock to the next holder, of what counted; null where there is no such thing. */
+  /** Recorded times from a lock's release until the next holder has it; null without contended locks. */
   readonly handOvers?: LatencyHistogram | null;
-  /** Ways to make its calls, dealt out to the places of a pipeline of this depth in turn. */
+  /** Returns the functions that make the calls. A pipeline assigns them to its `depth` slots round-robin. */
   createCalls(depth: number): readonly (() => Promise<unknown>)[];
-  /** Calls that may be made before it has to make room. Default: no limit. */
+  /** Number of calls after which `drain` must run. Default: no limit. */
   readonly calls_max?: number;
-  /** Brings about what it needs. @throws ConcordError INVALID when the cluster is not fit for it */
+  /** Sets up the data that the workload needs. @throws ConcordError INVALID if the cluster is unsuitable */
   prepare?(): Promise<void>;
-  /** Hears when what is answered begins to count, and when no more. */
   setRecording?(isRecording: boolean): void;
-  /** Hears how many calls have failed, whatever became of them, and how the first of them did. */
+  /** Receives the number of failed calls, which may still have taken effect, and the first error. */
   recordFailures?(calls: number, firstError: ConcordError | null): void;
-  /** Nothing is lost that was acknowledged. @throws ConcordError INTERNAL when something is */
+  /** @throws ConcordError INTERNAL if acknowledged data has been lost */
   check?(): Promise<void>;
-  /** Makes room for further calls. @throws ConcordError */
+  /** Removes the data written so far, to free capacity for more calls. @throws ConcordError */
   drain?(): Promise<void>;
-  /** Leaves the cluster as it was found. @throws ConcordError */
+  /** Restores the cluster to its state before the benchmark. @throws ConcordError */
   cleanUp?(): Promise<void>;
 }
 

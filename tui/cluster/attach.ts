@@ -1,4 +1,4 @@
-/** How a terminal comes by a keeper: attaches to the one that owns the data folder, or starts it. */
+/** Attaches a CLI process to the supervisor that owns a data directory, and starts the supervisor if needed. */
 import { spawn } from 'node:child_process';
 import { accessSync, closeSync, constants, realpathSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
@@ -20,43 +20,36 @@ import { createTempDirectory } from './temp-folders.js';
 import type { AttachedSupervisor, FaultMode } from './types.js';
 
 const SUPERVISOR_PROGRAM = fileURLToPath(new URL('./keeper-main.js', import.meta.url));
-/** The program of a node. */
 export const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 
-/** Time to get hold of a keeper, ms: it may have to wait for one that is stopping its nodes. */
+/** Long enough to wait for a previous supervisor that is still stopping its nodes. */
 const ATTACH_TIMEOUT_MS = 30_000;
 const RETRY_INTERVAL_MS = 10;
 
-/** After this `down` kills a keeper that does not end, ms: longer than one takes to stop its nodes. */
+/** `concord down` kills a supervisor that has not exited by then. This is longer than stopping the nodes takes. */
 const SUPERVISOR_STOP_TIMEOUT_MS = 30_000;
-/** The same for a node whose keeper is dead. */
 const ORPHAN_STOP_TIMEOUT_MS = 5000;
 
-/** Which cluster to attach to. */
 export interface AttachOptions {
-  /** A configuration file; null for the one that comes with Concord (with `temp`: three nodes). */
+  /** Path of a configuration file; null for the bundled one, or for three nodes if `temp` is set. */
   readonly config: string | null;
-  /** A cluster of its own: new folder, free ports, gone when this terminal is. */
+  /** If true, starts a cluster in a new directory on free ports, which is deleted when this process exits. */
   readonly temp: boolean;
-  /** How many nodes a temporary cluster without a configuration has, 1 to 9. Default 3. */
+  /** Number of nodes of a temporary cluster that has no configuration file, 1 to 9. Default: 3. */
   readonly nodes?: number;
-  /** Keep the nodes running when the last terminal has left, until `downKeeper`. */
+  /** If true, the nodes keep running after the last CLI process detaches, until `stopLocalCluster`. */
   readonly stay?: boolean;
-  /** The data folder, in place of the configuration's. */
   readonly data?: string | null;
-  /** Which faults the nodes take, where this terminal starts them; default off. */
+  /** The fault injection mode of the nodes, if this call starts them. Default: 'off'. */
   readonly faults?: FaultMode;
-  /** For tests: the program that is run as node. */
+  /** For tests: the script to run in place of the real node. */
   readonly nodeProgram?: string;
 }
 
-/** What a keeper that was just started says. */
+/** The first and only message of a new supervisor. `held` means that another supervisor owns the directory. */
 type StartupResponse = { readonly ready: true } | { readonly held: true } | { readonly error: SerializedError };
 
-/**
- * Finds or starts the keeper and attaches to it. The nodes may still be starting when this resolves: see their states.
- * @throws ConcordError BAD_CONFIG, PORT_TAKEN, START_FAILED, VERSION
- */
+/** The nodes may still be starting afterwards. @throws ConcordError BAD_CONFIG, PORT_TAKEN, START_FAILED, VERSION */
 export async function attachOrStartSupervisor(options: AttachOptions): Promise<AttachedSupervisor> {
   if (options.temp) return attachTemp(options);
   const config = resolveConfigFile(options.config);
@@ -66,7 +59,7 @@ export async function attachOrStartSupervisor(options: AttachOptions): Promise<A
   return attachDirectory(ensureDirectory(directory), config, options);
 }
 
-/** Attaches to the keeper of a cluster, if there is one. Starts none. @throws ConcordError */
+/** Attaches to a cluster's supervisor if one is running, but never starts one. @throws ConcordError */
 export async function findSupervisor(
   options: Pick<AttachOptions, 'config' | 'data'>,
 ): Promise<AttachedSupervisor | null> {
@@ -75,10 +68,7 @@ export async function findSupervisor(
   return holder === null ? null : connectToSupervisor(holder.socket, false);
 }
 
-/**
- * Ends the keeper of a cluster and its nodes, whoever is attached, and what a dead keeper has left. Resolves false when nothing was
- * running. @throws ConcordError
- */
+/** Stops a cluster and any orphans, even if CLIs are attached. False if none was running. @throws ConcordError */
 export async function stopLocalCluster(options: Pick<AttachOptions, 'config' | 'data'>): Promise<boolean> {
   const directory = await findDataDirectory(options);
   if (directory === null) return false;
@@ -91,7 +81,7 @@ export async function stopLocalCluster(options: Pick<AttachOptions, 'config' | '
         `The local cluster's supervisor (pid ${holder.pid}) is still running after SIGKILL.`,
       );
   }
-  // In this order: a keeper that comes now has its own nodes, which must not be among them.
+  // List the orphans before checking for a new supervisor, so that its nodes cannot be mistaken for orphans.
   const orphans = listOrphans(directory);
   if ((await findLiveLockHolder(directory)) !== null) return holder !== null;
   const wasRunning = await Promise.all(orphans.map((node) => stopOrphanedNode(node, ORPHAN_STOP_TIMEOUT_MS)));
@@ -138,7 +128,7 @@ async function attachDirectory(
     }
     const supervisor = await connectToSupervisor(holder.socket, options.stay ?? false);
     if (supervisor !== null) return supervisor;
-    // It is about to listen, or it is stopping its nodes: then the folder is free when it is gone.
+    // The supervisor is about to listen, or is stopping its nodes and will release the directory when it exits.
     if (performance.now() > deadline) {
       throw new ConcordError(
         'START_FAILED',
@@ -163,7 +153,7 @@ function ensureDirectory(directory: string): string {
   }
 }
 
-/** Starts the keeper in a session of its own, where neither the keys nor the end of this terminal reach it. */
+/** Starts the supervisor in its own session, so that neither Ctrl-C nor closing the terminal affects it. */
 function startSupervisor(directory: string, config: string | null, options: AttachOptions): Promise<StartupResponse> {
   const logFile = join(directory, 'keeper.log');
   const { fd: log, size } = openLog(logFile);

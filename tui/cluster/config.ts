@@ -1,4 +1,4 @@
-/** Reads the configuration of a local cluster: YAML in; a typed ClusterConfig, or a mistake with its line and field, out. */
+/** Parses the YAML configuration of a local cluster, and reports an error with its line and field. */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml';
@@ -13,37 +13,34 @@ import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
 import { findPasteArtifact, findVersionMismatch, findYamlErrors } from '../yaml-mistakes.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
-/** Version of the format that is read here. */
 const CONFIG_FORMAT_VERSION = 1;
 
-/** A larger file is no configuration. */
 const CONFIG_LENGTH_MAX = 65_536;
 
-/** A local cluster as its file describes it. */
 export interface LocalClusterConfig {
   readonly cluster: string;
-  /** Absolute path of the folder of all data. */
+  /** Absolute path of the cluster's data directory. */
   readonly data: string;
-  /** In the order of the file. */
+  /** The nodes, in file order. */
   readonly nodes: readonly NodeAddress[];
-  /** Time a node has to stop by itself before it is killed, ms, 100 to 20,000: whoever waits for the keeper allows 30 s. */
+  /** Time to stop before a node is killed, 100 to 20,000 ms. Callers wait at most 30 s for the supervisor. */
   readonly stop_grace_ms: number;
-  /** Each node answers HTTP on the port so far behind its own; null: on none. */
+  /** Each node serves HTTP on its own port plus this offset; null disables HTTP. */
   readonly http_offset: number | null;
   readonly settings: LocalNodeSettings;
-  /** The zone of each node that has one, by name. It can also name nodes that `add` starts later. */
+  /** The zone of each node that has one, by node name. It can include nodes that `add` starts later. */
   readonly zones?: Readonly<Record<string, string>>;
 }
 
-/** What every node is told; null: as a node has it when it is told nothing. */
+/** Settings that are passed to every node. Null selects the node's default. */
 export interface LocalNodeSettings {
-  /** Messages and what is not in the state store yet, in memory, bytes. */
+  /** Memory for messages and for changes that are not yet in the state store, in bytes. */
   readonly memory_budget: number | null;
-  /** Log on disk, bytes. */
+  /** Disk space for the write-ahead log, in bytes. */
   readonly log_budget: number | null;
-  /** What a cache writes is brought to the log so long after, ms. */
+  /** Delay before a cache write is flushed to the Raft log. */
   readonly cache_flush_ms: number | null;
-  /** Keys in the cache of a node, and their bytes. */
+  /** Maximum number of keys in a node's cache. `cache_bytes` limits their total size. */
   readonly cache_lines: number | null;
   readonly cache_bytes: number | null;
   /** The replication factor with which a new cluster starts. Default: 3. */
@@ -113,7 +110,7 @@ function quantity(unit: BaseUnit, min: number, max: number) {
   return z.preprocess(parse, integer(min, max, error));
 }
 
-/** Reads a configuration file. @throws ConcordError BAD_CONFIG with file, line, column and field in its details */
+/** @throws ConcordError BAD_CONFIG with the file, line, column and field in its details */
 export function readConfig(file: string): LocalClusterConfig {
   let text: string;
   try {
@@ -127,7 +124,7 @@ export function readConfig(file: string): LocalClusterConfig {
   return parseConfig(text, file);
 }
 
-/** As `readConfig`, of a text that was read already; a relative data folder counts from `file`. */
+/** Like `readConfig`, but takes the file's contents. A relative data directory is resolved against `file`. */
 export function parseConfig(text: string, file: string): LocalClusterConfig {
   if (text.length > CONFIG_LENGTH_MAX) {
     throw new ConcordError(
@@ -170,7 +167,7 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
     throw errorAtPath(issue.path, inner?.message ?? issue.message);
   }
   const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = result.data;
-  // Release 0.2.0 took such a path literally, so a cluster can have its data there.
+  // Release 0.2.0 took a path with stray text literally, so accept it if a cluster's data may already be there.
   const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
   if (stray !== null) throw errorAtPath(['data'], stray);
   return {
@@ -184,7 +181,7 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
   };
 }
 
-/** Offset of what a path leads to, or of the innermost part of the path that exists. */
+/** Returns the offset of the key at `path`, or of the innermost part of the path that exists. */
 function findOffset(document: Document, path: readonly PropertyKey[]): number {
   let node: unknown = document.contents;
   let offset = 0;

@@ -1,14 +1,11 @@
-/** The keeper as a terminal holds it for as long as it lives: after a keeper's death the next one takes its place. */
+/** A supervisor handle for the lifetime of a CLI process. If the supervisor dies, it attaches to the next one. */
 import type { AttachedSupervisor, LocalNode, NodeAction, Supervisor } from './types.js';
 
-/** How often a terminal without a keeper looks for one, ms. */
 const POLL_INTERVAL_MS = 1000;
 
-/** The ways to another keeper of the same folder. */
 export interface SupervisorSource {
-  /** The one that runs now; null when there is none. */
   findRunning(): Promise<AttachedSupervisor | null>;
-  /** That one, or a new one. @throws ConcordError */
+  /** @throws ConcordError */
   findOrStart(): Promise<AttachedSupervisor>;
 }
 
@@ -38,7 +35,7 @@ export class ReconnectingSupervisor implements Supervisor {
     return this.#supervisor.isLastAttached;
   }
 
-  /** Where no keeper is left, `start` and `restart` start one, and with it all nodes, as a new terminal does. */
+  /** If the supervisor is gone, `start` and `restart` launch a new one, which starts all nodes. */
   async control(action: NodeAction, node: string): Promise<LocalNode> {
     const shouldStart = action === 'start' || action === 'restart';
     return (await this.#getLive(shouldStart)).control(action, node);
@@ -62,7 +59,7 @@ export class ReconnectingSupervisor implements Supervisor {
     await this.#supervisor.detach();
   }
 
-  /** The keeper, or the next one if it has ended. Where there is none, the dead one, which refuses every order. */
+  /** Returns the supervisor or its successor. If there is none, returns the dead one, which rejects all requests. */
   async #getLive(shouldStart: boolean): Promise<Supervisor> {
     if (this.#supervisor.isDisconnected)
       this.#offerSuccessor(await (shouldStart ? this.#source.findOrStart() : this.#source.findRunning()));
@@ -71,7 +68,7 @@ export class ReconnectingSupervisor implements Supervisor {
 
   #offerSuccessor(next: AttachedSupervisor | null): void {
     if (next === null) return;
-    // Somebody else may have asked for it at the same time.
+    // A concurrent call may already have attached to the successor.
     if (this.#isDetached || !this.#supervisor.isDisconnected) void next.detach();
     else this.#adopt(next);
   }
@@ -86,11 +83,11 @@ export class ReconnectingSupervisor implements Supervisor {
     notify(supervisor.nodes);
   }
 
-  /** Looks for the next keeper until there is one. Starts none: somebody may have wanted the nodes to stop. */
+  /** Polls until a new supervisor appears. Does not start one, because a user may have stopped the nodes on purpose. */
   #pollForSuccessor(): void {
     const timer = setTimeout(async () => {
       if (this.#isDetached || !this.#supervisor.isDisconnected) return;
-      // Why one lets nobody in is told to whoever gives it an order.
+      // Ignore attach errors while polling. The caller of the next request gets them.
       this.#offerSuccessor(await this.#source.findRunning().catch(() => null));
       if (this.#supervisor.isDisconnected) this.#pollForSuccessor();
     }, this.#pollInterval_ms);

@@ -1,4 +1,4 @@
-/** A terminal's end of the talk with the keeper. */
+/** The CLI's side of the IPC connection to the supervisor. */
 import { connect, type Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
 import { createDeferred, type Deferred, withTimeout } from '../control-flow.js';
@@ -12,14 +12,14 @@ import {
 } from './talk.js';
 import type { AttachedSupervisor, LocalNode, NodeAction } from './types.js';
 
-/** Longer than any order takes that ends: the keeper itself gives up a start after 60 s. */
+/** Longer than any request can take, because the supervisor itself times out a node's start after 60 s. */
 const REQUEST_TIMEOUT_MS = 70_000;
 const WELCOME_TIMEOUT_MS = 5000;
 
-/** Longer than a keeper takes to stop its nodes. */
+/** Longer than the supervisor takes to stop its nodes. */
 const DETACH_TIMEOUT_MS = 30_000;
 
-/** Attaches to the keeper that listens at `path`. null when none does (any more). @throws ConcordError when it refuses */
+/** Resolves to null if no supervisor listens at `path`. @throws ConcordError if the supervisor rejects the attach */
 export function connectToSupervisor(path: string, stay: boolean): Promise<AttachedSupervisor | null> {
   const { promise, resolve, reject } = createDeferred<AttachedSupervisor | null>();
   const socket = connect(path);
@@ -35,7 +35,7 @@ export function connectToSupervisor(path: string, stay: boolean): Promise<Attach
       resolve(client);
     }
   };
-  // A keeper of this version says nothing but what talk.ts allows: both ends are the same program of the same user.
+  // Messages are not validated, because the supervisor has the same protocol version and runs as the same user.
   readJsonLines(
     socket,
     (value) => onMessage(value as SupervisorMessage),
@@ -131,7 +131,7 @@ class SupervisorClient implements AttachedSupervisor {
     }
   }
 
-  /** The keeper has ended: its nodes stop by themselves. */
+  /** Handles the exit of the supervisor, whose nodes then stop automatically. */
   onClose(): void {
     this.#isLost = true;
     const error = new ConcordError('NO_KEEPER', "The local cluster's supervisor exited before it responded.", {

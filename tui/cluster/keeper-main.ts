@@ -1,6 +1,6 @@
 /**
- * The keeper's program, started by a terminal, never by hand. It answers once on descriptor 3: {"ready": true}, {"held": true} when
- * another keeper has the folder, or {"error": ...}; then it has nothing more to do with the terminal that started it.
+ * Entry point of the supervisor, which a CLI process starts; not meant to be run by hand. It responds once on file
+ * descriptor 3, with {"ready": true}, {"error": ...}, or {"held": true} if another supervisor owns the directory.
  */
 import { closeSync, writeSync } from 'node:fs';
 import { basename } from 'node:path';
@@ -14,10 +14,10 @@ import { serializeError } from './talk.js';
 import { removeAbandonedClusters } from './temp-folders.js';
 import { FAULT_MODES } from './types.js';
 
-/** A temporary cluster without a configuration: as configs/local.yaml has it. */
+/** Settings of a temporary cluster that has no configuration file. They match configs/local.yaml. */
 const TEMP_DEFAULTS = {
   stop_grace_ms: 5000,
-  /** Their ports are drawn: those behind them may be somebody's. */
+  /** No HTTP: the nodes' ports are random, so the ports at an offset from them may be in use. */
   http_offset: null,
   settings: { memory_budget: null, log_budget: null, cache_flush_ms: 5000, cache_lines: null, cache_bytes: null },
 } as const;
@@ -34,7 +34,7 @@ const { values } = parseArgs({
   },
 });
 
-// What Node itself has to say may find no room either.
+// Node.js's own writes to stderr can also fail on a full disk, and must not crash the supervisor.
 process.stderr.on('error', () => {});
 
 try {
@@ -75,7 +75,7 @@ async function loadOptions(directory: string, socketPath: string): Promise<Super
     const ids = Array.from({ length: Number(values.nodes) }, (_, i) => `n${i + 1}`);
     return { ...(await createTempCluster(directory, ids)), ...TEMP_DEFAULTS, ...common };
   }
-  // Loaded only when there is something to read: yaml and zod take longer than everything else here.
+  // Imported lazily, because yaml and zod take longer to load than everything else here.
   const { readConfig } = await import('./config.js');
   const { cluster, nodes, stop_grace_ms, http_offset, settings, zones = {} } = readConfig(config);
   if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, zones, ...common };
@@ -83,7 +83,7 @@ async function loadOptions(directory: string, socketPath: string): Promise<Super
   return { ...(await createTempCluster(directory, ids)), ...TEMP_DEFAULTS, stop_grace_ms, settings, zones, ...common };
 }
 
-/** Its name is as unique as its folder: no node or client ever takes it for another cluster that had the same ports before. */
+/** Names the cluster after its unique directory, so that it is not confused with an earlier one on the same ports. */
 async function createTempCluster(
   directory: string,
   ids: readonly string[],
@@ -93,12 +93,12 @@ async function createTempCluster(
   return { cluster: `temp-${basename(directory).slice(-6)}`, nodes };
 }
 
-/** A log that cannot be written, on a full disk for instance, is no reason to let go of the nodes. */
+/** Ignores write errors, such as a full disk, because they are no reason to stop supervising the nodes. */
 function log(line: string): void {
   try {
     writeSync(2, `${new Date().toISOString()} ${process.pid} ${line}\n`);
   } catch {
-    // The next line may find room again.
+    // The next write may succeed.
   }
 }
 
@@ -107,6 +107,6 @@ function respond(message: object): void {
     writeSync(3, `${JSON.stringify(message)}\n`);
     closeSync(3);
   } catch {
-    // The terminal that started this keeper is gone, or has its answer already.
+    // The CLI process that started this supervisor is gone, or already has its response.
   }
 }

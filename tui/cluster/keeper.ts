@@ -1,4 +1,4 @@
-/** The keeper: starts the local nodes, serves the terminals, and stops the nodes when the last terminal has left. */
+/** The supervisor starts the local nodes, serves CLI processes, and stops the nodes when the last one detaches. */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
@@ -12,7 +12,7 @@ import { findNextAddress, httpAddress } from './ports.js';
 import { SupervisorServer } from './terminals.js';
 import { type FaultMode, LOCAL_NODES_MAX, type LocalNode } from './types.js';
 
-/** With these a node ends that has not become a member. */
+/** Error codes with which a new node exits if it has not become a member of the cluster. */
 const JOIN_FAILURE_CODES: ReadonlySet<ErrorCode> = new Set([
   'BAD_CONFIG',
   'INVALID',
@@ -24,25 +24,21 @@ const JOIN_FAILURE_CODES: ReadonlySet<ErrorCode> = new Set([
   'WRONG_CLUSTER',
 ]);
 
-/** A keeper whose terminal died before it came has nobody to stay for. */
+/** The supervisor exits if no CLI process attaches in this time, because the one that started it may have died. */
 const FIRST_ATTACH_TIMEOUT_MS = 10_000;
 
-/** What a keeper is started with. */
 export interface SupervisorOptions extends Omit<LocalClusterConfig, 'data'> {
-  /** The folder of all data. Its lock is held. */
+  /** The cluster's data directory, which this process has locked. */
   readonly directory: string;
-  /** Where to listen for terminals. */
   readonly socketPath: string;
-  /** Remove the folder at the end. */
+  /** If true, the data directory is deleted on exit. */
   readonly temp: boolean;
-  /** Run on when no terminal is attached. */
+  /** If true, the nodes keep running while no CLI process is attached. */
   readonly stay: boolean;
-  /** The JavaScript file of a node. */
   readonly nodeScript: string;
   readonly faults: FaultMode;
 }
 
-/** Owner of the local nodes, for the life of one process. */
 export class NodeSupervisor {
   readonly #options: SupervisorOptions;
   readonly #log: (line: string) => void;
@@ -53,10 +49,10 @@ export class NodeSupervisor {
   #stay: boolean;
   #isStopping = false;
   readonly #stopped = createDeferred();
-  /** Resolves when it was told to end, and nothing of it is left running. */
+  /** Resolves when the supervisor has shut down and all its nodes have exited. */
   readonly stopped = this.#stopped.promise;
 
-  /** @throws ConcordError when the folder is another cluster's */
+  /** @throws ConcordError if the data directory belongs to another cluster */
   constructor(options: SupervisorOptions, log: (line: string) => void) {
     this.#options = options;
     this.#log = log;
@@ -80,8 +76,9 @@ export class NodeSupervisor {
   }
 
   /**
-   * Clears up what a dead keeper left, looks whether the nodes can have their ports, and listens. Told to end meanwhile, it need not
-   * come to its own end: see `ended`. @throws ConcordError
+   * Stops orphaned nodes, checks that the nodes' ports are free, and listens. If a shutdown starts concurrently, this
+   * may never resolve, so callers must also await `stopped`.
+   * @throws ConcordError
    */
   async open(): Promise<void> {
     const nodes = [...this.#nodes.values()];
@@ -90,26 +87,24 @@ export class NodeSupervisor {
     if (!this.#isStopping) await this.#server.listen(this.#options.socketPath);
   }
 
-  /** Starts the nodes. Resolves when the keeper has ended and nothing of it is left running. */
+  /** Starts the nodes. Resolves when the supervisor has shut down and all nodes have exited. */
   async run(): Promise<void> {
     const attachTimer = setTimeout(() => {
       if (!this.#stay && this.#server.attachedCount === 0)
         this.shutDown(`no CLI process attached within ${FIRST_ATTACH_TIMEOUT_MS / 1000} s`);
     }, FIRST_ATTACH_TIMEOUT_MS);
     for (const node of this.#nodes.values()) {
-      // Why one does not start stands in its state, for everybody to see.
+      // Ignore the error here: the node's state carries the reason to every attached CLI process.
       node.perform('start').catch(() => {});
     }
     await this.stopped;
     clearTimeout(attachTimer);
   }
 
-  /** True from the moment it was told to end. */
   get isStopping(): boolean {
     return this.#isStopping;
   }
 
-  /** Stops all nodes, then itself. */
   shutDown(reason: string): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
@@ -122,14 +117,13 @@ export class NodeSupervisor {
     });
   }
 
-  /** Makes the process of a node. */
   #createProcess({ id, address, founder }: RegisteredNode): NodeProcess {
     const { directory, cluster, nodeScript, faults, settings, http_offset, stop_grace_ms: grace_ms } = this.#options;
     const others = this.#registry.all.filter((node) => node.id !== id && !node.removed).map((node) => node.address);
     const initialMembers = this.#registry.all.filter((node) => node.founder);
     const joinArgs = founder
       ? (['--peers', initialMembers.map((node) => `${node.id}=${node.address}`).join(',')] as const)
-      : // The last one that is left needs nobody: it names itself.
+      : // The last remaining node has no other node to join, so it passes its own address.
         (['--join', others.join(',') || address] as const);
     const http = httpAddress(address, http_offset);
     const nodeOptions = {

@@ -1,6 +1,6 @@
 /**
- * What a data folder remembers of its cluster, in cluster.json: its name, and every node that was ever started here. A node that has served
- * has voted and promised; started again without its data it could break those promises, so it is not.
+ * Stores a local cluster's name, and every node ever started in it, in cluster.json. A node that has served must not
+ * restart without its data, because it could contradict its earlier votes and acknowledgements.
  */
 import { closeSync, fsyncSync, openSync, readdirSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -9,22 +9,18 @@ import { ConcordError } from '../../protocol/errors.js';
 import { tryOr } from '../control-flow.js';
 import type { NodeAddress } from './types.js';
 
-/** Version of cluster.json. */
 const CLUSTER_FILE_VERSION = 2;
 
-/** The file, in the folder of all data. */
 export const CLUSTER_FILE = 'cluster.json';
 
-/** Files that the keeper itself puts into a node's folder. */
 export const SUPERVISOR_FILES = { log: 'stderr.log', pid: 'node.pid' } as const;
 
-/** A node that was started here. */
 export interface RegisteredNode extends NodeAddress {
-  /** The cluster began with it; the others joined. */
+  /** True for an initial member of the cluster; false for a node that joined later. */
   readonly founder: boolean;
-  /** It has served: what it has must not be lost. */
+  /** True once the node has served, after which its data must not be lost. */
   readonly born: boolean;
-  /** It was taken out of the cluster: it is never started again. */
+  /** True if the node was removed from the cluster. It is never started again. */
   readonly removed: boolean;
 }
 
@@ -34,15 +30,15 @@ interface ClusterFile {
   readonly nodes: readonly RegisteredNode[];
 }
 
-/** The memory of one data folder. */
+/** Every change is synced to disk before its method returns. */
 export class LocalNodeRegistry {
   readonly #file: string;
   #contents: ClusterFile;
 
   /**
-   * `configured` are the nodes of the configuration. Until one has served they are the first members. Later they only say where known nodes
-   * listen, and which others shall join: none is left out because it does not stand there.
-   * @throws ConcordError BAD_CONFIG when the folder belongs to another cluster, START_FAILED when its memory cannot be read
+   * Until a node has served, the `configured` nodes are the initial members. Afterwards they only update the addresses
+   * of known nodes and name new nodes to join. A known node is kept even if the configuration omits it.
+   * @throws ConcordError BAD_CONFIG if the directory belongs to another cluster, START_FAILED if the file is unreadable
    */
   constructor(directory: string, cluster: string, configured: readonly NodeAddress[]) {
     this.#file = join(directory, CLUSTER_FILE);
@@ -64,34 +60,30 @@ export class LocalNodeRegistry {
     this.#contents = { version: CLUSTER_FILE_VERSION, cluster, nodes };
   }
 
-  /** All of them, those that were removed too. */
   get all(): readonly RegisteredNode[] {
     return this.#contents.nodes;
   }
 
-  /** @throws ConcordError START_FAILED when the node was born and `folder`, its data, is gone */
+  /** @throws ConcordError START_FAILED if the node has served and its data directory is missing or empty */
   assertDataExists(id: string, folder: string): void {
     if (!this.all.some((node) => node.id === id && node.born) || hasData(folder)) return;
     const message = `The data directory of ${id}, ${folder}, is missing or empty. Starting without it would lose the node's votes and acknowledged writes: restore the directory.`;
     throw new ConcordError('START_FAILED', message, { details: { node: id, folder } });
   }
 
-  /** Remembers, durably, that a node has served. */
   markServed(id: string): void {
     if (this.all.some((node) => node.id === id && !node.born)) this.#update(id, { born: true });
   }
 
-  /** Remembers, durably, a node that is to join. */
   add({ id, address }: NodeAddress): void {
     this.#save([...this.all, { id, address, founder: false, born: false, removed: false }]);
   }
 
-  /** Forgets a node that the cluster did not take in. */
+  /** Forgets a node that failed to join the cluster. */
   drop(id: string): void {
     this.#save(this.all.filter((node) => node.id !== id));
   }
 
-  /** Remembers, durably, that a node is no member any more. */
   markRemoved(id: string): void {
     this.#update(id, { removed: true });
   }
@@ -116,7 +108,7 @@ export class LocalNodeRegistry {
   }
 }
 
-/** Text logs and the pid are no data: they may be all that is left after somebody cleaned up. */
+/** Text logs and the pid file do not count as data, because they can survive a manual cleanup. */
 function hasData(directory: string): boolean {
   return tryOr(() => readdirSync(directory), []).some(
     (name) => !/\.log(\.old)?$/.test(name) && name !== SUPERVISOR_FILES.pid,
@@ -140,7 +132,7 @@ function readClusterFile(file: string): ClusterFile | null {
     )
       return value;
   } catch {
-    // Falls through to the refusal: what was remembered must not be forgotten silently.
+    // Fall through to the error below: the recorded nodes must not be forgotten silently.
   }
   throw new ConcordError(
     'START_FAILED',

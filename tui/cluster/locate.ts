@@ -1,4 +1,4 @@
-/** Where a cluster's configuration and data are, found without the cost of a YAML parser at every start of a terminal. */
+/** Locates a local cluster's configuration and data, usually without the startup cost of a YAML parser. */
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -9,10 +9,9 @@ import { CLUSTER_FILE } from './known-nodes.js';
 import { findLiveLockHolder } from './lock.js';
 import { homeDirectory, toPersistentDirectory } from './user-folder.js';
 
-/** The configuration that is used when none is named. */
 const DEFAULT_CONFIG = 'configs/local.yaml';
 
-/** Absolute path of the configuration `named` (relative to the current folder), or of the one that comes with Concord. */
+/** Returns the absolute path of the given configuration file, or of the bundled one if `override` is null. */
 export function resolveConfigFile(override: string | null): string {
   if (override !== null) return resolve(override);
   let directory = dirname(fileURLToPath(import.meta.url));
@@ -21,7 +20,7 @@ export function resolveConfigFile(override: string | null): string {
   return resolve(directory, DEFAULT_CONFIG);
 }
 
-/** The data folder of a cluster: `named`, else where it keeps what its configuration says. @throws ConcordError BAD_CONFIG */
+/** Returns `override`, or else the configured directory, moved out of npm's reach. @throws ConcordError BAD_CONFIG */
 export async function resolveDataDirectory(file: string, override: string | null): Promise<string> {
   if (override !== null) return resolve(override);
   return toPersistentDirectory(await readConfiguredDirectory(file), {
@@ -31,19 +30,19 @@ export async function resolveDataDirectory(file: string, override: string | null
   });
 }
 
-/** The data folder as the configuration says it. @throws ConcordError BAD_CONFIG */
+/** @throws ConcordError BAD_CONFIG */
 export async function readConfiguredDirectory(file: string): Promise<string> {
   const plain = scanDataDirectory(file);
   if (plain !== null) return plain;
-  // yaml and zod take 60 ms to load: only for a file whose data folder cannot be read off.
+  // yaml and zod take 60 ms to load, so import them only if the fast path fails.
   const { readConfig } = await import('./config.js');
   return readConfig(file).data;
 }
 
 /**
- * The folder, when exactly one line of the file starts with `data:` and holds nothing but a plain path (with a slash: no
- * other YAML value looks like that) and a comment.
- * In any valid configuration that line is the option: YAML lets nothing else of a mapping start in the first column.
+ * Reads the data directory without a YAML parser, if exactly one line starts with `data:` and holds only a plain path
+ * and an optional comment. The path must contain a slash, which rules out other YAML types. In a valid configuration
+ * that line is the option, because nothing else in a YAML mapping can start in the first column.
  */
 function scanDataDirectory(file: string): string | null {
   const text = tryOr(() => readFileSync(file, 'utf8'), '');
@@ -52,10 +51,7 @@ function scanDataDirectory(file: string): string | null {
   return lines.length === 1 && path !== undefined ? resolve(dirname(file), path) : null;
 }
 
-/**
- * Moves the cluster in `old`, if there is one, to `folder`: the next installation deletes data inside the package.
- * @throws ConcordError START_FAILED with the location of the data
- */
+/** Moves a cluster out of the npm package, because a reinstall would delete it. @throws ConcordError START_FAILED */
 export async function moveData(old: string, directory: string): Promise<void> {
   if (old === directory || !existsSync(join(old, CLUSTER_FILE))) return;
   const holder = await findLiveLockHolder(old);
@@ -65,7 +61,7 @@ export async function moveData(old: string, directory: string): Promise<void> {
     renameSync(old, directory);
     syncDirectory(dirname(directory));
   } catch (error) {
-    // Another terminal was faster.
+    // Another CLI process has already moved the data.
     if (!existsSync(old)) return;
     const reason = error instanceof Error ? error.message : error;
     throw moveError(old, `could not be moved (${reason}): move it yourself, and pass the new directory with --data`);

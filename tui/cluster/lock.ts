@@ -1,33 +1,27 @@
-/**
- * Which keeper has a data folder. The lock itself is protocol/folder-lock.ts; who took it stands in `keeper.7.lock`, the newest of which
- * counts, in words by which its process is known where it runs.
- */
+/** Identifies the supervisor that has locked a data directory, from the highest-numbered `keeper.N.lock` file. */
 import { readdirSync, readFileSync, readlinkSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { isDirectoryLocked, lockDirectory } from '../../protocol/folder-lock.js';
 import { isRunningWithArgs } from './processes.js';
 
-/** The name of the lock among those of a folder. */
 const LOCK_NAME = 'cluster';
 
-/** A keeper that owns a folder. */
 export interface SupervisorRecord {
   readonly pid: number;
-  /** Path of the socket that it listens on, or will in a moment. */
+  /** Path of the socket on which the supervisor listens, or is about to. */
   readonly socket: string;
-  /** The folder as it was started with. */
+  /** The path of the data directory with which the supervisor was started. */
   readonly folder: string;
-  /** Where its pid and the addresses of its nodes mean something. */
+  /** The Linux namespaces in which the supervisor's pid and its nodes' addresses are valid. */
   readonly place: string;
 }
 
-/** The words in its command line by which a process is known to be a keeper of the folder. */
+/** Returns the command-line arguments that identify a process as the supervisor of a directory. */
 export function supervisorArgs(directory: string): readonly [string, string] {
   return ['--keeper-of', directory];
 }
 
-/** The living keeper of a folder, or null. */
 export async function findLiveLockHolder(directory: string): Promise<SupervisorRecord | null> {
   const holder = readNewestRecord(directory);
   if (holder === null || holder.pid === process.pid) return null;
@@ -38,7 +32,7 @@ export async function findLiveLockHolder(directory: string): Promise<SupervisorR
   return isAlive ? holder : null;
 }
 
-/** The keeper of a folder that this process can work with, or null when there is none. @throws ConcordError START_FAILED */
+/** Like `findLiveLockHolder`. @throws ConcordError START_FAILED if the holder uses another container or path */
 export async function findUsableHolder(directory: string): Promise<SupervisorRecord | null> {
   const holder = await findLiveLockHolder(directory);
   if (holder === null || (holder.place === readNamespaces() && holder.folder === directory)) return holder;
@@ -48,18 +42,17 @@ export async function findUsableHolder(directory: string): Promise<SupervisorRec
   throw new ConcordError('START_FAILED', `${directory} is in use by a cluster that was started ${where}. ${advice}`);
 }
 
-/** True when a keeper had this folder and is dead. */
 export async function hasDeadSupervisor(directory: string): Promise<boolean> {
   return newestLockNumber(directory) > 0 && (await findLiveLockHolder(directory)) === null;
 }
 
-/** Takes the folder for this process, to its end. False when another keeper has it. */
+/** Locks the directory until this process exits. Resolves to false if another supervisor holds the lock. */
 export async function acquireSupervisorLock(folder: string, socket: string): Promise<boolean> {
   if (!(await lockDirectory(folder, LOCK_NAME)) || (await findLiveLockHolder(folder)) !== null) return false;
   const holder: SupervisorRecord = { pid: process.pid, socket, folder, place: readNamespaces() };
   const newest = newestLockNumber(folder);
   const file = lockFile(folder, newest + 1);
-  // Written over, it needs no room: on a full disk a cluster has to start, for somebody to take something out.
+  // Overwriting the old file needs no free space. A cluster must start on a full disk so that data can be deleted.
   if (newest > 0) renameSync(lockFile(folder, newest), file);
   const text = JSON.stringify(holder);
   writeFileSync(file, text, { flag: newest > 0 ? 'r+' : 'w' });
@@ -75,13 +68,13 @@ function readNewestRecord(directory: string): SupervisorRecord | null {
     try {
       return parseRecord(readFileSync(lockFile(directory, number), 'utf8'), directory);
     } catch (error) {
-      // Removed by the keeper that wrote the next number: look again.
+      // The supervisor that wrote the next lock file has removed this one, so retry.
       if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error;
     }
   }
 }
 
-/** null when it is not written to its end, or makes no sense. Version 0.1.0 wrote neither folder nor place. */
+/** Returns null if the file is incomplete or invalid. Release 0.1.0 wrote only `pid` and `socket`. */
 function parseRecord(text: string, defaultDirectory: string): SupervisorRecord | null {
   try {
     const { pid, socket, folder = defaultDirectory, place = readNamespaces() } = JSON.parse(text);
@@ -92,7 +85,7 @@ function parseRecord(text: string, defaultDirectory: string): SupervisorRecord |
   }
 }
 
-/** The namespaces of this process: those of a container, of which the others know neither pids nor ports. */
+/** Identifies this process's pid and network namespaces. Pids and ports mean nothing in another container. */
 function readNamespaces(): string {
   if (process.platform !== 'linux') return '';
   return ['pid', 'net'].map((kind) => readlinkSync(`/proc/self/ns/${kind}`)).join(' ');

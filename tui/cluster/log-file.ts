@@ -1,18 +1,17 @@
-/** Log files that a child process writes by itself: opened within a bound, and searched for what went wrong. */
+/** Opens the size-limited log file of a child process, and extracts the last error from it. */
 import { closeSync, fstatSync, ftruncateSync, openSync, readSync } from 'node:fs';
 import { devNull } from 'node:os';
 
-/** A log that is larger when its process starts begins anew. */
+/** A log that is larger than this when its process starts is truncated. */
 const LOG_BYTES_MAX = 1 << 20;
 
-/** How far back from its end a log is searched. */
 const SEARCHED_TAIL_BYTES = 16_384;
 
 const REASON_LENGTH_MAX = 300;
 
 /**
- * Opens a log for appending. `size` is where the lines of the coming process begin. The caller closes the descriptor. Where no log can
- * be made, on a full disk for instance, the process does without.
+ * Opens a log for appending; the caller closes the descriptor. `size` is the offset at which the new output starts. If
+ * the log cannot be opened, for example on a full disk, the output is discarded.
  */
 export function openLog(file: string): { readonly fd: number; readonly size: number } {
   let fd: number;
@@ -25,7 +24,7 @@ export function openLog(file: string): { readonly fd: number; readonly size: num
   return { fd, size: fstatSync(fd).size };
 }
 
-/** The last line from byte `from` on that names an error, else the last line, without control characters; '' when there is none. */
+/** Returns the last error line after offset `from`, else the last line, else ''. Removes control characters. */
 export function readLastError(file: string, from: number): string {
   const lines = readTail(file, from)
     .split('\n')

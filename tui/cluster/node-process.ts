@@ -1,4 +1,4 @@
-/** One local node as a process: its states, and the verbs that lead from one to another. */
+/** Controls the process of one local node: its states, and the actions that move between them. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
@@ -15,7 +15,7 @@ import { findOrphan, stopOrphanedNode } from './processes.js';
 import { readJsonLines } from './talk.js';
 import type { FaultMode, LocalNode, NodeAction, ProcessState } from './types.js';
 
-/** After this `start` is told that the node still is not ready. The node may get there yet: a long log takes time to read. */
+/** `start` fails after this time, but the node keeps running and may still become ready after reading a long log. */
 const READY_TIMEOUT_MS = 60_000;
 
 const FAULT_FLAGS: Readonly<Record<FaultMode, readonly string[]>> = {
@@ -24,40 +24,35 @@ const FAULT_FLAGS: Readonly<Record<FaultMode, readonly string[]>> = {
   'hold-writes': ['--faults-hold-writes'],
 };
 
-/** What a node is started with. */
 export interface NodeProcessOptions {
   readonly id: string;
   readonly address: string;
-  /** Where it answers HTTP; null: nowhere. */
+  /** The address on which the node serves HTTP; null disables HTTP. */
   readonly http: string | null;
-  /** Its own folder, absolute. */
+  /** Absolute path of the node's data directory. */
   readonly data: string;
   readonly cluster: string;
-  /** How it comes to its cluster: `--peers n1=127.0.0.1:7101,n2=...` of a first member, `--join 127.0.0.1:7101,...` of another. */
+  /** `--peers n1=127.0.0.1:7101,n2=...` for an initial member, or `--join 127.0.0.1:7101,...` for a later one. */
   readonly joinArgs: readonly [flag: '--peers' | '--join', members: string];
-  /** The JavaScript file of the node. */
   readonly script: string;
   readonly faults: FaultMode;
   readonly settings: LocalNodeSettings;
-  /** Default, also for '': none. */
+  /** The node's zone. If omitted or '', the node has none. */
   readonly zone?: string;
-  /** Time to stop by itself before it is killed, ms. */
+  /** Time that the node gets to stop before it is killed. */
   readonly grace_ms: number;
 }
 
-/** From the order to start until the end of the process. */
+/** One run of a node, from the request to start it until its process exits. */
 interface ProcessRun {
-  /** null before it is spawned. */
   child: ChildProcess | null;
-  /** The state that an end of this process leads to by order; null while an end would be a failure. */
+  /** The state to enter when the process exits on request; null while an exit would be a failure. */
   exitState: 'stopped' | 'killed' | null;
-  /** What the node itself said was wrong. */
   reportedError: { readonly code: ErrorCode; readonly message: string } | null;
   readonly ready: Deferred;
   readonly exited: Deferred;
 }
 
-/** A node that can be started, stopped and mistreated. */
 export class NodeProcess {
   readonly #options: NodeProcessOptions;
   readonly #registry: LocalNodeRegistry;
@@ -67,7 +62,6 @@ export class NodeProcess {
   #run: ProcessRun | null = null;
   #isRetired = false;
 
-  /** `changed` is called after each change of `view`. */
   constructor(options: NodeProcessOptions, registry: LocalNodeRegistry, onStatusChange: () => void) {
     this.#options = options;
     this.#registry = registry;
@@ -79,7 +73,7 @@ export class NodeProcess {
     return { id, address, data, state: this.#state, pid: this.#run?.child?.pid ?? null, reason: this.#reason };
   }
 
-  /** Carries out a verb. Resolves when the process is in its new state. @throws ConcordError */
+  /** Resolves when the process has reached the state that the action leads to. @throws ConcordError */
   async perform(action: NodeAction): Promise<LocalNode> {
     switch (action) {
       case 'start':
@@ -105,13 +99,13 @@ export class NodeProcess {
     return this.status;
   }
 
-  /** Stops the process, if there is one, for good: no order under way starts it again. Resolves when it is gone. */
+  /** Stops the node permanently, so that no pending request restarts it. Resolves when the process has exited. */
   async retire(): Promise<void> {
     this.#isRetired = true;
     if (this.#run !== null) await this.#stop();
   }
 
-  /** Ends the process that a dead keeper may have left in this node's place; a paused one cannot notice that death by itself. */
+  /** Stops this node's process if a dead supervisor left it running. A paused node cannot notice that death. */
   async stopOrphan(): Promise<void> {
     const orphan = findOrphan(this.#options.data);
     if (orphan !== null) await stopOrphanedNode(orphan, this.#options.grace_ms);
@@ -159,7 +153,7 @@ export class NodeProcess {
   async #stop(): Promise<void> {
     const run = this.#requireRun();
     run.exitState ??= 'stopped';
-    // A paused process gets no SIGTERM before it goes on.
+    // A paused process handles SIGTERM only after it is resumed.
     if (this.#state === 'paused') run.child?.kill('SIGCONT');
     run.child?.kill('SIGTERM');
     this.#setState('stopping');
@@ -209,8 +203,8 @@ export class NodeProcess {
     if (http !== null) args.push('--http', http);
     if (zone !== '') args.push('--zone', zone);
     args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults]);
-    // Detached: a session of its own, which no key pressed in a terminal reaches. Descriptor 3 tells us that it is ready; its end
-    // tells the node that its keeper is gone.
+    // Detached, so that Ctrl-C in a terminal does not reach the node. The node reports readiness on file descriptor 3,
+    // and detects the supervisor's death when that pipe closes.
     const child = spawn(process.execPath, [...heapFlags(settings.memory_budget), script, ...args, '--keeper-fd', '3'], {
       detached: true,
       cwd: data,
@@ -243,16 +237,16 @@ export class NodeProcess {
     this.#onStatusChange();
   }
 
-  /** For the next keeper, should this one die. On a full disk the node is worth more than the note. */
+  /** Lets the next supervisor find the node if this one dies. On a full disk, the node runs without a pid file. */
   #writePidFile(pid: number): void {
     try {
       writeFileSync(join(this.#options.data, SUPERVISOR_FILES.pid), `${pid}\n`);
     } catch {
-      // A paused node without a note is found by its port.
+      // A paused node without a pid file is still detected by its port.
     }
   }
 
-  /** A line of the node: that it is ready, or why it is about to end. */
+  /** Handles a message from the node, which reports that it is ready or why it is about to exit. */
   #onMessage(run: ProcessRun, value: unknown): void {
     if (!(value instanceof Object)) return;
     if ('ready' in value) this.#onReady(run);
@@ -281,7 +275,7 @@ export class NodeProcess {
     run.ready.resolve();
   }
 
-  /** The cluster has let go of it, whoever asked for that. */
+  /** Handles the exit of a node that was removed from the cluster, whether through this supervisor or not. */
   #onRemoved(run: ProcessRun): void {
     this.#registry.markRemoved(this.#options.id);
     this.#finishRun(run, 'stopped', 'it was removed from the cluster');
@@ -308,27 +302,25 @@ export class NodeProcess {
   }
 }
 
-/** `memory_budget` as `--memory-budget`, and so on. */
 function toSettingFlags(settings: LocalNodeSettings): string[] {
   const defined = Object.entries(settings).filter(([, value]) => value !== null && value !== undefined);
   return defined.flatMap(([name, value]) => [`--${name.replaceAll('_', '-')}`, `${value}`]);
 }
 
-/** Why a process that nobody ended has ended. */
 function describeExit(code: number | null, signal: NodeJS.Signals | null, detail: string): string {
   const cause = signal === null ? `exited unexpectedly with code ${code}` : `was terminated by ${signal}`;
   return detail === '' ? cause : `${cause}: ${detail}`;
 }
 
 /**
- * Most of what a node holds and drops are Buffers. V8 counts them to a heap that it thinks small and collects all of it for every few
- * megabytes, several times a second under load; below this it does not, MiB. As in the second line of node/main.ts.
+ * V8 does no full garbage collection below this heap size. A node mostly allocates Buffers, which would otherwise
+ * trigger one every few megabytes, several times per second under load. Must match the second line of node/main.ts.
  */
 const INITIAL_HEAP_MIB_MAX = 64;
-/** A node that is to make do with little memory gets a head start of this part of its budget. */
+/** The heap size flags of a node are limited to this share of its memory budget. */
 const HEAP_SHARE = 1 / 4;
 
-/** What is young has three times this at most, MiB: V8's own measure, which is much beside a small budget. */
+/** V8's default semi-space size. The young generation takes up to three times this, too much for a small budget. */
 const SEMI_SPACE_MIB_MAX = 16;
 
 /** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */
@@ -336,23 +328,26 @@ export function heapFlags(memory_budget: number | null): string[] {
   const mib = Math.floor(((memory_budget ?? Number.POSITIVE_INFINITY) * HEAP_SHARE) / 2 ** 20);
   const clamp = (limit: number) => Math.min(Math.max(mib, 1), limit);
   const semiSpace = clamp(SEMI_SPACE_MIB_MAX);
-  // With options that are none V8 does not take what it has compiled before (node/compiled.ts).
+  // Omit the flag if it equals the default, because extra flags make V8 reject the node's code cache.
   return [
     `--initial-old-space-size=${clamp(INITIAL_HEAP_MIB_MAX)}`,
     ...(semiSpace < SEMI_SPACE_MIB_MAX ? [`--max-semi-space-size=${semiSpace}`] : []),
   ];
 }
 
-/** Its environment: what is set for this process, and else what suits a node. What a local node is told stands in its command line alone, and a secret is not for it. */
+/**
+ * Returns this process's environment plus defaults that suit a node. Concord's settings are removed because a local
+ * node is configured only by its command line, and the user's secret because it is not meant for nodes.
+ */
 export function nodeEnvironment(): NodeJS.ProcessEnv {
   const isExcluded = (name: string) => name.startsWith(ENV_VAR_PREFIX) || name === 'CONCORD_SECRET';
   return {
-    /** Node reads and writes files in this many threads at once. */
+    /** Number of threads in which Node.js performs file I/O. */
     UV_THREADPOOL_SIZE: '8',
-    /** glibc gives each thread a heap of its own, from which hardly anything comes back. */
+    /** By default, glibc gives each thread its own arena, which rarely returns memory to the system. */
     MALLOC_ARENA_MAX: '2',
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !isExcluded(name))),
-    /** Node would read these certificates at every start. A node needs none. */
+    /** Node.js would read these certificates at every start, and a local node needs none. */
     NODE_EXTRA_CA_CERTS: undefined,
   };
 }

@@ -1,4 +1,4 @@
-/** Who has a port that a local node needs: often a cluster of Concord that was started from another folder. */
+/** Identifies the process on a port that a local node needs. It is often a Concord cluster in another directory. */
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -9,11 +9,10 @@ import { realEnv } from '../../protocol/tcp.js';
 import { tryOr } from '../control-flow.js';
 import { readCommandLine } from './processes.js';
 
-/** A node that does not say within this time who it is counts as any other program, ms. */
+/** A listener that does not complete Concord's handshake in this time is treated as an unrelated process. */
 const HANDSHAKE_TIMEOUT_MS = 1000;
 const COMMAND_LENGTH_MAX = 200;
 
-/** The hello of a client without a session or a login. */
 export const ANONYMOUS_HELLO: MessageOf<'hello'> = {
   kind: 'hello',
   protocol: PROTOCOL_VERSION,
@@ -30,24 +29,23 @@ export const ANONYMOUS_HELLO: MessageOf<'hello'> = {
   to: '',
 };
 
-/** What is known of it; null: that cannot be found out, or it is no such thing. */
+/** What is known about the process on a port. A field is null if it is unknown or does not apply. */
 export interface PortOwner {
   readonly pid: number | null;
   readonly command: string | null;
-  /** The cluster whose node it is. */
+  /** The name of the cluster, if the process is a Concord node. */
   readonly cluster: string | null;
-  /** The folder of all data of that cluster, when it is a local one. */
+  /** The data directory of the owner's cluster, if it is a local cluster. */
   readonly data: string | null;
   readonly address: string;
 }
 
-/** Asks the port and the system. */
 export async function findPortOwner(address: string): Promise<PortOwner> {
   const cluster = await probeClusterName(address);
   const pid = tryOr(() => findListenerPid(parseAddress(address).port), null);
-  // Control characters in a command could otherwise drive the terminal that shows it.
+  // Replace control characters, which the terminal that shows the command would otherwise interpret.
   const command = pid === null ? null : (readCommandLine(pid) ?? []).join(' ').replace(/\p{Cc}/gu, ' ');
-  // As the keeper of a local cluster starts its nodes (node-process.ts), each in a folder of its own within that of all.
+  // Match the arguments that a supervisor passes to a node, whose directory is inside the cluster's data directory.
   const [, data] = / --data (.+) --cluster .* --keeper-fd /.exec(command ?? '') ?? [];
   return {
     ...{ address, pid, cluster, command: command?.slice(0, COMMAND_LENGTH_MAX) ?? null },
@@ -55,7 +53,6 @@ export async function findPortOwner(address: string): Promise<PortOwner> {
   };
 }
 
-/** Who it is, and what to do about it. */
 export function describePortOwner({ pid, command, cluster, data, address }: PortOwner): string {
   if (cluster === null) return command === null ? 'another process.' : `"${command}" (pid ${pid}).`;
   const name = cluster.split('#')[0];
@@ -65,7 +62,6 @@ export function describePortOwner({ pid, command, cluster, data, address }: Port
   return `another cluster, ${name}, with data in ${data}. ${commands}.`;
 }
 
-/** The name of the cluster whose node answers there. */
 function probeClusterName(address: string): Promise<string | null> {
   const env = realEnv();
   return new Promise((resolve) => {
@@ -84,14 +80,13 @@ function probeClusterName(address: string): Promise<string | null> {
   });
 }
 
-/** The process that listens on a TCP port, as far as this user may know. */
+/** Returns the pid that listens on a TCP port, if the current user is allowed to see it. */
 function findListenerPid(port: number): number | null {
   if (process.platform === 'linux') return findPidWithSocket(findSocketInodes(port));
   const args = ['-nP', `-iTCP:${port}`, '-sTCP:LISTEN', '-t'];
   return Number.parseInt(execFileSync('lsof', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }), 10);
 }
 
-/** The process that has one of these sockets open. */
 function findPidWithSocket(socketInodes: readonly string[]): number | null {
   const names = new Set(socketInodes.map((inode) => `socket:[${inode}]`));
   const hasSocket = (pid: string) => {
@@ -104,7 +99,6 @@ function findPidWithSocket(socketInodes: readonly string[]): number | null {
   return pid === undefined ? null : Number(pid);
 }
 
-/** Inodes of the sockets on a port, from the kernel's tables. */
 function findSocketInodes(port: number): string[] {
   const tables = ['/proc/net/tcp', '/proc/net/tcp6'].map((file) => tryOr(() => readFileSync(file, 'utf8'), ''));
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;

@@ -1,18 +1,18 @@
-/** Is a port free? And free ports for a cluster that lives for a moment. */
+/** Checks whether ports are free, and finds free ports for temporary clusters and new nodes. */
 import { createServer } from 'node:net';
 import { formatAddress, parseAddress } from '../../protocol/address.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describePortOwner, findPortOwner } from './port-owner.js';
 
 /**
- * Where free ports are looked for: below those that the system gives to outgoing connections. There a node that is down for a moment
- * could find its port taken by one, even by a client that tries to reach it and is connected to itself.
+ * Below the system's ephemeral port range. In that range, an outgoing connection could take the port of a node that is
+ * briefly down. Even a client of that node could, by connecting to itself.
  */
 const PORT_RANGE = { first: 20_000, count: 12_000 } as const;
 const ATTEMPTS_MAX = 200;
 const PORT_MAX = 65_535;
 
-/** Resolves when `address` ("host:port") can be listened on. @throws ConcordError PORT_TAKEN, with its owner where that can be found */
+/** @throws ConcordError PORT_TAKEN if `address` (host:port) is in use, naming its owner if that can be found */
 export async function assertPortFree(id: string, address: string): Promise<void> {
   const error = await tryListen(address);
   if (error === null) return;
@@ -28,7 +28,7 @@ export async function assertPortFree(id: string, address: string): Promise<void>
   });
 }
 
-/** The next address behind those that are `taken` on which nobody listens. @throws ConcordError START_FAILED */
+/** Returns the first free address above the highest port in `taken`. @throws ConcordError START_FAILED */
 export async function findNextAddress(taken: readonly string[]): Promise<string> {
   const last = taken.map(parseAddress).reduce((highest, other) => (other.port > highest.port ? other : highest));
   for (let port = last.port + 1; port <= Math.min(last.port + ATTEMPTS_MAX, PORT_MAX); port++) {
@@ -38,7 +38,7 @@ export async function findNextAddress(taken: readonly string[]): Promise<string>
   throw new ConcordError('START_FAILED', `cannot find a free port above ${last.port} for the new node`);
 }
 
-/** `count` different addresses of this machine that nobody listens on at the moment. @throws ConcordError START_FAILED */
+/** Returns `count` distinct loopback addresses that are currently free. @throws ConcordError START_FAILED */
 export async function findFreeAddresses(count: number): Promise<readonly string[]> {
   const found = new Set<string>();
   for (let attempts = 0; attempts < ATTEMPTS_MAX && found.size < count; attempts++) {
@@ -50,7 +50,6 @@ export async function findFreeAddresses(count: number): Promise<readonly string[
   return [...found];
 }
 
-/** Where a local node answers HTTP: `offset` ports behind its own. null: nowhere. */
 export function httpAddress(address: string, offset: number | null): string | null {
   const { host, port } = parseAddress(address);
   return offset === null ? null : formatAddress(host, port + offset);

@@ -1,4 +1,4 @@
-/** Which program runs under a pid, and how to end one that a dead keeper left behind. A pid alone may be somebody else's by now. */
+/** Identifies processes by command line, because pids are reused, and stops the orphans of a dead supervisor. */
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,8 +9,8 @@ import { SUPERVISOR_FILES } from './known-nodes.js';
 const POLL_INTERVAL_MS = 10;
 
 /**
- * The command line of a process, word by word. null when there is none, or only a zombie. Empty while it exits: then it has lost its
- * memory, but its files and ports may still be open.
+ * Returns the arguments of a process, or null if it does not exist or is a zombie. The list is empty while the process
+ * exits: its memory is gone by then, but its files and ports may still be open.
  */
 export function readCommandLine(pid: number): readonly string[] | null {
   if (process.platform !== 'linux') return readCommandLineFromPs(pid);
@@ -19,24 +19,21 @@ export function readCommandLine(pid: number): readonly string[] | null {
     args.pop();
     if (args.length > 0) return args;
     const isZombie = 'ZX'.includes(parseProcStat(readFileSync(`/proc/${pid}/stat`, 'utf8')).state);
-    // A zombie whose other threads have not ended yet still has its files.
+    // A zombie keeps its files open until its other threads have exited.
     return isZombie && readdirSync(`/proc/${pid}/task`).length <= 1 ? null : [];
   } catch {
     return null;
   }
 }
 
-/** True when a process has these words, in this order and side by side, in its command line. */
+/** True if the command line of the process contains `args` as consecutive arguments. */
 export function isRunningWithArgs(pid: number, args: readonly string[]): boolean {
   const command = readCommandLine(pid);
   const expected = process.platform === 'linux' ? args : splitAtSpaces(args.join(' '));
   return command?.some((_, start) => expected.every((arg, i) => command[start + i] === arg)) ?? false;
 }
 
-/**
- * Ends a process, if it is still the one with these words: asks it to stop, wakes it in case it was paused, and kills it after
- * `grace_ms`. Resolves when it is gone.
- */
+/** If the process still has `args`, sends SIGTERM and SIGCONT, SIGKILL after `grace_ms`, and waits for its exit. */
 export async function stopProcess(pid: number, args: readonly string[], grace_ms: number): Promise<void> {
   // The process can exit between the check and the signal.
   const signal = (name: NodeJS.Signals) => tryOr(() => process.kill(pid, name), false);
@@ -49,7 +46,7 @@ export async function stopProcess(pid: number, args: readonly string[], grace_ms
   await waitForExit(pid, args, grace_ms);
 }
 
-/** Resolves true once the process with these words is gone with all it had open, false after `limit_ms`. */
+/** Resolves to true once the process has exited and closed its files, or to false after `limit_ms`. */
 function waitForExit(pid: number, args: readonly string[], limit_ms: number): Promise<boolean> {
   return pollUntil(
     () => !isRunningWithArgs(pid, args) && readCommandLine(pid)?.length !== 0,
@@ -58,10 +55,10 @@ function waitForExit(pid: number, args: readonly string[], limit_ms: number): Pr
   );
 }
 
-/** Without /proc, the words of a command are told apart by spaces only, and so is what is looked for among them. */
+/** For systems without /proc. Arguments can only be split at spaces, so the searched arguments are split too. */
 function readCommandLineFromPs(pid: number): readonly string[] | null {
   try {
-    // In other locales than those of UTF-8 the `ps` of macOS writes codes in place of letters.
+    // In a locale other than UTF-8, `ps` on macOS prints escape codes for non-ASCII characters.
     const env = { ...process.env, LC_ALL: 'en_US.UTF-8' };
     const output = execFileSync('ps', ['-p', String(pid), '-o', 'stat=,command='], { encoding: 'utf8', env }).trim();
     const [state = 'Z', ...args] = splitAtSpaces(output);
@@ -76,24 +73,23 @@ function splitAtSpaces(text: string): string[] {
   return text.split(/\s+/);
 }
 
-/** A node by its process and its data folder. */
+/** A node process that a dead supervisor may have left running, with the node's data directory. */
 interface OrphanedNode {
   readonly pid: number;
   readonly data: string;
 }
 
-/** The process that the keeper noted in a node's folder; it may have ended long ago. */
+/** Reads the pid file in a node's data directory. The process may have exited long ago. */
 export function findOrphan(data: string): OrphanedNode | null {
   const pid = tryOr(() => Number(readFileSync(join(data, SUPERVISOR_FILES.pid), 'utf8')), 0);
   return Number.isInteger(pid) && pid > 0 ? { pid, data } : null;
 }
 
-/** All of them in a folder of a cluster. */
 export function listOrphans(directory: string): OrphanedNode[] {
   return readdirSync(directory).flatMap((node) => findOrphan(join(directory, node)) ?? []);
 }
 
-/** Ends a node; kills it after `grace_ms`. Resolves when it is gone: true if it had been running. */
+/** Stops a node, and kills it after `grace_ms`. Resolves after its exit, to true if it was running. */
 export async function stopOrphanedNode({ pid, data }: OrphanedNode, grace_ms: number): Promise<boolean> {
   const args = ['--data', data];
   const wasRunning = isRunningWithArgs(pid, args);

@@ -1,4 +1,4 @@
-/** Where the socket of a folder's keeper stands. */
+/** Chooses the path of the supervisor's Unix socket. */
 import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { currentUid } from './user-folder.js';
 
-/** The kernel's bound on the path of a local socket is 104 bytes or more with the closing zero; longer ones are cut silently. */
+/** Kernels limit a socket path to as little as 104 bytes, including the final NUL, and silently truncate it. */
 const PATH_BYTES_MAX = 103;
 
-/** A path in `folder`, or, when that is too long, one in a private folder among the temporary files. @throws ConcordError START_FAILED */
+/** Returns a path in `directory` or, if too long, in a private temp directory. @throws ConcordError START_FAILED */
 export function chooseSocketPath(directory: string): string {
   const preferred = join(directory, 'keeper.sock');
   if (Buffer.byteLength(preferred) <= PATH_BYTES_MAX) return preferred;
@@ -22,7 +22,7 @@ export function chooseSocketPath(directory: string): string {
   );
 }
 
-/** Whoever could write there could pose as the keeper: the folder has to be this user's alone. */
+/** Only the current user may have access, because any user who can write there could impersonate the supervisor. */
 function ensurePrivateDirectory(): string {
   const uid = currentUid();
   const directory = join(tmpdir(), `concord-${uid}`);

@@ -1,6 +1,7 @@
 /**
- * What terminals and their keeper say to each other, one JSON object a line. A terminal starts with `hello`; the keeper answers
- * `welcome`, or `refused` and closes. Then orders (`order`, `add`, `forget`), each answered by `done` or `failed`, and the states of all nodes at each change.
+ * The IPC protocol between CLI processes and the supervisor: one JSON object per line. The CLI sends 'hello', and the
+ * supervisor responds with 'welcome', or with 'refused' and closes. Each later request ('order', 'add', 'forget') gets
+ * 'done' or 'failed'. The supervisor also pushes the states of all nodes after each change.
  */
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
@@ -9,27 +10,25 @@ import { type Field, FieldError, type FieldValue, flag, text, u32 } from '../../
 import { LIMITS } from '../../protocol/limits.js';
 import { type LocalNode, NODE_ACTIONS, type NodeAction } from './types.js';
 
-/** Version of this talk. A keeper refuses terminals of another one. */
+/** The supervisor rejects a CLI process that uses another version. */
 export const IPC_VERSION = 2;
 
-/** What a terminal says. */
 export type CliMessage =
-  /** First. `stay`: keep the nodes running when the last terminal has left. */
+  /** The first message. `stay` keeps the nodes running after the last CLI process has detached. */
   | { readonly type: 'hello'; readonly version: number; readonly stay: boolean }
   | { readonly type: 'order'; readonly id: number; readonly verb: NodeAction; readonly node: string }
   | { readonly type: 'add'; readonly id: number; readonly node: string; readonly address: string }
   | { readonly type: 'forget'; readonly id: number; readonly node: string }
-  /** Last. The keeper closes the connection; for the last terminal once all nodes have stopped. */
+  /** The final message. The supervisor then disconnects; for the last CLI process, after the nodes have stopped. */
   | { readonly type: 'leave' };
 
-/** What the keeper says. */
 export type SupervisorMessage =
   | {
       readonly type: 'welcome';
       readonly version: number;
       readonly cluster: string;
       readonly nodes: readonly LocalNode[];
-      /** The nodes stop when this terminal leaves. Keepers of earlier versions do not say it. */
+      /** True if the nodes stop when this CLI process detaches. Older supervisors omit it. */
       readonly last?: boolean;
     }
   | { readonly type: 'refused'; readonly error: SerializedError }
@@ -37,7 +36,6 @@ export type SupervisorMessage =
   | { readonly type: 'done'; readonly id: number; readonly node: LocalNode }
   | { readonly type: 'failed'; readonly id: number; readonly error: SerializedError };
 
-/** An error of the catalogue as it travels. */
 export interface SerializedError {
   readonly code: ErrorCode;
   readonly message: string;
@@ -45,7 +43,7 @@ export interface SerializedError {
   readonly details: ErrorDetails;
 }
 
-/** The travelling form of an error. One that nobody foresaw is told with its stack. */
+/** An unexpected error becomes an INTERNAL error whose message is the stack trace. */
 export function serializeError(error: unknown): SerializedError {
   const concordError =
     error instanceof ConcordError ? error : new ConcordError('INTERNAL', (error as Error)?.stack ?? String(error));
@@ -72,7 +70,7 @@ const MESSAGES = {
   leave: {},
 } as const;
 
-/** A terminal's message, checked. @throws FieldError */
+/** @throws FieldError if the value is not a valid message from a CLI process */
 export function parseCliMessage(value: unknown): CliMessage {
   const type = value instanceof Object && 'type' in value ? value.type : undefined;
   const knownType = Object.keys(MESSAGES).find((candidate) => candidate === type) as keyof typeof MESSAGES | undefined;
@@ -87,13 +85,10 @@ function checkFields<F extends Record<string, Field<unknown>>>(fields: F, value:
 
 import split2 from 'split2';
 
-/** A longer line is refused, and its connection closed. */
+/** A longer line is rejected, and its connection is closed. */
 const LINE_LENGTH_MAX = 65_536;
 
-/**
- * Calls `received` with each JSON line from a terminal, a keeper or a node that reports its readiness. A line that is
- * too long or is not JSON causes one call of `broken`, and nothing follows.
- */
+/** Calls `onValue` for each JSON line. After an overlong or invalid line, calls `onError` once and stops reading. */
 export function readJsonLines(
   stream: Readable,
   onValue: (value: unknown) => void,
@@ -120,12 +115,10 @@ export function readJsonLines(
   stream.pipe(lines);
 }
 
-/** Sends a message as one line. */
 export function writeJsonLine(socket: Socket, message: object): void {
   if (socket.writable) socket.write(`${JSON.stringify(message)}\n`);
 }
 
-/** The error that was spoken. */
 export function deserializeError({ code, message, definite, details }: SerializedError): ConcordError {
   return new ConcordError(code, message, { definite, details });
 }

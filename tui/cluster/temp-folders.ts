@@ -1,4 +1,4 @@
-/** Folders of temporary clusters: made for one keeper, removed by it; and by the next one, where a keeper was killed. */
+/** Creates the directories of temporary clusters, and removes those that a killed supervisor left behind. */
 import { existsSync, lstatSync, mkdtempSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { currentUid } from './user-folder.js';
 const PREFIX = 'concord-temp-';
 const STOP_GRACE_MS = 2000;
 
-/** Makes the folder of a temporary cluster. @throws ConcordError START_FAILED */
+/** @throws ConcordError START_FAILED */
 export function createTempDirectory(): string {
   try {
     return realpathSync(mkdtempSync(join(tmpdir(), PREFIX)));
@@ -23,7 +23,7 @@ export function createTempDirectory(): string {
   }
 }
 
-/** Removes the temporary clusters of this user whose keepers were killed, with the paused nodes that could not notice. */
+/** Removes the current user's temporary clusters whose supervisor was killed, and stops their paused nodes. */
 export async function removeAbandonedClusters(ownDirectory: string): Promise<void> {
   const root = tmpdir();
   for (const name of existsSync(root) ? readdirSync(root) : []) {
@@ -35,7 +35,7 @@ export async function removeAbandonedClusters(ownDirectory: string): Promise<voi
       await Promise.all(listOrphans(path).map((node) => stopOrphanedNode(node, STOP_GRACE_MS)));
       rmSync(path, { recursive: true, force: true });
     } catch {
-      // Another keeper sweeps the same folder, or its owner took it away.
+      // Another supervisor is removing the same directory, or its owner has removed it.
     }
   }
 }

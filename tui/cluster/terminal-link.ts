@@ -1,4 +1,4 @@
-/** One terminal as its keeper sees it: the connection, from hello to the end. */
+/** The supervisor's side of the connection to one CLI process, from the handshake until it closes. */
 import type { Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
 import {
@@ -14,30 +14,23 @@ import type { LocalNode, Supervisor } from './types.js';
 
 const HELLO_TIMEOUT_MS = 5000;
 
-/** Orders of one terminal under way; more are refused. */
+/** Maximum number of in-flight requests of one CLI process. Further requests are rejected. */
 const PENDING_REQUESTS_MAX = 16;
 
-/** A terminal with more bytes unread gets no states until it has read on: then it gets the newest. */
+/** Above this backlog, a CLI process gets no node states. It gets the latest states once the socket has drained. */
 const UNREAD_BYTES_MAX = 65_536;
 
-/** The keeper as its terminals need it. */
 export interface SupervisorHost extends Pick<Supervisor, 'cluster' | 'control' | 'add' | 'forget'> {
   nodes(): readonly LocalNode[];
-  /** A terminal asked that the nodes outlive it. */
   keepNodesRunning(): void;
-  /** True once one has asked that. */
   shouldKeepNodesRunning(): boolean;
 }
 
-/** What a link tells of itself. */
 export interface CliConnectionEvents {
-  /** It is attached. */
   onAttach(): void;
-  /** True when no other is attached, and the nodes do not stay. */
+  /** True if no other CLI process is attached and the nodes are not set to keep running. */
   isLast(): boolean;
-  /** It was attached and said that it leaves. */
   onDetachRequest(connection: CliConnection): void;
-  /** The connection is closed. */
   onClose(connection: CliConnection): void;
 }
 
@@ -47,7 +40,7 @@ export class CliConnection {
   readonly #events: CliConnectionEvents;
   #stage: 'new' | 'attached' | 'past' = 'new';
   #pendingRequests = 0;
-  /** It was not told of the newest states. */
+  /** True if an update of the node states was skipped because of backpressure. */
   #isStale = false;
 
   constructor(socket: Socket, host: SupervisorHost, events: CliConnectionEvents) {
@@ -73,30 +66,26 @@ export class CliConnection {
     );
   }
 
-  /** Between its hello and its leave. */
   get isAttached(): boolean {
     return this.#stage === 'attached';
   }
 
-  /** Before its hello. */
   get isAwaitingHello(): boolean {
     return this.#stage === 'new';
   }
 
-  /** Tells it how the nodes are. */
   sendStates(): void {
     this.#isStale = this.#socket.writableLength > UNREAD_BYTES_MAX;
     if (this.isAttached && !this.#isStale) this.#send({ type: 'nodes', ...this.#getStates() });
   }
 
-  /** Says why and closes. */
   rejectAndClose(error: ConcordError): void {
     this.#send({ type: 'refused', error: serializeError(error) });
     this.#stage = 'past';
     this.close();
   }
 
-  /** Closes when all that was said has left. */
+  /** Closes the connection after all pending data has been written. */
   close(): void {
     this.#socket.destroySoon();
   }
@@ -166,7 +155,7 @@ export class CliConnection {
       const failure = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
       response = { type: 'failed', id, error: serializeError(failure) };
     }
-    // First the states: whoever has the answer must not see older ones.
+    // Send the node states first, so that the CLI never sees outdated states after it has the response.
     this.sendStates();
     this.#send(response);
   }

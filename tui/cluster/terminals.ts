@@ -1,4 +1,4 @@
-/** All terminals of a keeper: lets them in at its socket, and knows when the last one has left. */
+/** Accepts CLI processes on the supervisor's socket, and detects when the last one has detached. */
 import { rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
@@ -6,15 +6,14 @@ import { CliConnection, type SupervisorHost } from './terminal-link.js';
 
 const CONNECTIONS_MAX = 64;
 
-/** The listening side of the keeper's socket. */
 export class SupervisorServer {
   readonly #server: Server;
   readonly #connections = new Set<CliConnection>();
   #isBroadcastScheduled = false;
 
   /**
-   * `left` is called when a terminal has left, by word or by its end, with the number of those that are still attached. True tells
-   * that the keeper ends: the one that left hears when it is done.
+   * `onDetach` is called with the number of CLI processes still attached when one detaches or disconnects. If it
+   * returns true, the supervisor is shutting down, and the detaching process stays connected until that is done.
    */
   constructor(host: SupervisorHost, onDetach: (remaining: number) => boolean) {
     this.#server = createServer((socket) => {
@@ -44,12 +43,11 @@ export class SupervisorServer {
     });
   }
 
-  /** How many are attached. */
   get attachedCount(): number {
     return [...this.#connections].filter((connection) => connection.isAttached).length;
   }
 
-  /** Listens at `path`, where a dead keeper may have left its socket: only for the holder of the lock. */
+  /** Replaces any socket that a dead supervisor left at `path`. The caller must hold the directory lock. */
   async listen(path: string): Promise<void> {
     rmSync(path, { force: true });
     await new Promise<void>((resolve, reject) => {
@@ -58,7 +56,7 @@ export class SupervisorServer {
     });
   }
 
-  /** Tells all terminals how the nodes are, and which of them is the last, once for all changes of a turn. */
+  /** Sends the node states to all CLI processes, coalescing the changes of one event loop iteration. */
   broadcastStates(): void {
     if (this.#isBroadcastScheduled) return;
     this.#isBroadcastScheduled = true;
@@ -68,13 +66,12 @@ export class SupervisorServer {
     });
   }
 
-  /** Lets nobody in any more: whoever comes now waits until this keeper is gone. */
+  /** Stops accepting connections. A CLI process that arrives now waits until this supervisor has exited. */
   stopAccepting(): void {
     this.#server.close();
     for (const connection of this.#connections) if (connection.isAwaitingHello) connection.close();
   }
 
-  /** Closes all connections. */
   closeConnections(): void {
     for (const connection of this.#connections) connection.close();
   }

@@ -1,62 +1,58 @@
-/** What a terminal asks of the keeper, the process that owns the local nodes. */
+/** The interface through which a CLI process controls the supervisor, the process that owns the local nodes. */
 
-/** The verbs about local nodes. */
 export const NODE_ACTIONS = ['start', 'stop', 'kill', 'restart', 'pause', 'resume'] as const;
 export type NodeAction = (typeof NODE_ACTIONS)[number];
 
 /**
- * Which faults the nodes of a keeper take: none; any, on order; or any, and every write held back until
- * its sync, so that a killed node has lost what a power cut would have taken.
+ * Fault injection modes of local nodes. 'on' accepts injected faults. 'hold-writes' also buffers every write until its
+ * sync, so that killing a node loses the same data as a power failure.
  */
 export const FAULT_MODES = ['off', 'on', 'hold-writes'] as const;
 export type FaultMode = (typeof FAULT_MODES)[number];
 
-/** Nodes that one keeper runs. */
 export const LOCAL_NODES_MAX = 9;
 
-/** A node by name and "host:port". */
+/** A node's name and its address as host:port. */
 export interface NodeAddress {
   readonly id: string;
   readonly address: string;
 }
 
-/** State of a node's process. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'failed';
 
-/** One local node as its keeper knows it. */
 export interface LocalNode extends NodeAddress {
   readonly data: string;
   readonly state: ProcessState;
-  /** null while there is no process. */
   readonly pid: number | null;
-  /** Why it failed, else ''. */
+  /** Why the node failed, or ''. */
   readonly reason: string;
 }
 
-/** A terminal's hold on the keeper. While at least one terminal holds it, the nodes run. */
+/** A CLI process's handle on the supervisor. The nodes run while at least one CLI process is attached. */
 export interface Supervisor {
   readonly cluster: string;
-  /** All nodes as last pushed by the keeper. */
+  /** The latest node states that the supervisor has pushed. */
   readonly nodes: readonly LocalNode[];
-  /** True while the nodes stop when this terminal leaves: it is the last one, and they were not told to stay. */
+  /** True if detaching stops the nodes: no other CLI process is attached, and they are not set to keep running. */
   readonly isLastAttached: boolean;
-  /** Carries out a verb; resolves when the process is in its new state (for start: ready to serve). @throws ConcordError */
+  /** Resolves when the node has reached its new state; after a start, when it can serve. @throws ConcordError */
   control(action: NodeAction, node: string): Promise<LocalNode>;
   /**
-   * Starts a new node and lets it join; resolves when it is a member and serves. `address`: '' for a free port next to the others. What the
-   * cluster does not take in is forgotten. @throws ConcordError
+   * Starts a new node, and resolves when it has joined and serves. If `address` is '', it gets a free port above those
+   * of the other nodes. A node that fails to join is forgotten.
+   * @throws ConcordError
    */
   add(node: string, address: string): Promise<LocalNode>;
-  /** Stops a node that is no member any more, for good. @throws ConcordError */
+  /** Permanently stops a node that is no longer a member. @throws ConcordError */
   forget(node: string): Promise<LocalNode>;
-  /** Calls back at every change of a node's process. Returns the way to stop. */
+  /** Calls `listener` whenever a node's process changes state. Returns a function that unsubscribes. */
   watch(listener: (nodes: readonly LocalNode[]) => void): () => void;
-  /** Lets go. The last one to leave stops the nodes, unless the keeper was told to stay (`concord up`). */
+  /** Detaching the last CLI process stops the nodes, unless they are set to keep running (`concord up`). */
   detach(): Promise<void>;
 }
 
-/** A hold on one certain keeper. */
+/** A handle on one specific supervisor process. */
 export interface AttachedSupervisor extends Supervisor {
-  /** True once the connection is closed: its nodes stop, and it takes no orders. */
+  /** True once the connection has closed. The supervisor's nodes then stop, and all requests fail. */
   readonly isDisconnected: boolean;
 }

@@ -3,24 +3,22 @@ import { homedir } from 'node:os';
 import { basename, isAbsolute, join, sep } from 'node:path';
 import { tryOr } from '../control-flow.js';
 
-/** What tells a user's data folder. */
 export interface UserEnvironment {
   readonly platform: NodeJS.Platform;
   readonly home: string;
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** The folder that `told` stands for: itself, but outside of packages, for npm deletes those with all that is in them. */
+/** Moves a path inside an npm package to the user's data directory, because npm deletes a package's contents. */
 export function toPersistentDirectory(configured: string, user: UserEnvironment): string {
   return isInNodeModules(configured) ? join(userDataDirectory(user), 'concord', basename(configured)) : configured;
 }
 
-/** True when npm put the folder there, or what it stands in. */
 function isInNodeModules(directory: string): boolean {
   return directory.split(sep).includes('node_modules');
 }
 
-/** By the customs of the system. XDG has relative paths ignored. */
+/** Follows the platform's convention. The XDG specification requires ignoring a relative path. */
 function userDataDirectory({ platform, home, environment }: UserEnvironment): string {
   const xdgDataHome = environment['XDG_DATA_HOME'];
   if (xdgDataHome !== undefined && isAbsolute(xdgDataHome)) return xdgDataHome;

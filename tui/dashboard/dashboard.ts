@@ -1,4 +1,4 @@
-/** `concord dashboard`: what all nodes do, for a second monitor or beside a drill. Keys choose what is shown, and nothing else. */
+/** `concord dashboard`: a read-only view of all nodes' activity, for a second monitor or for watching a drill. */
 import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -18,25 +18,23 @@ import { LogView } from './log-view.js';
 import type { ChartBar } from './picture.js';
 import { DashboardCanvas, type DashboardFrame, type DashboardTable } from './picture.js';
 
-/** What the dashboard watches. */
 export interface DashboardOptions {
   readonly title: string;
   readonly ascii: boolean;
   readonly cluster: Cluster;
-  /** Of local nodes, whose logs are shown; null where there are none. */
+  /** The supervisor of the local nodes, whose logs are shown; null if the cluster is not local. */
   readonly supervisor: Supervisor | null;
   readonly clock: ScreenClock;
-  /** Calls back when the program is told to end. Returns the way to stop listening. */
+  /** Calls `listener` when a signal asks the process to exit. Returns a function that unsubscribes. */
   onInterrupt(listener: () => void): () => void;
 }
 
-/** A node may take so long to tell its figures, ms. */
 const METRICS_TIMEOUT_MS = 900;
-/** Drawn no more often: each picture costs a terminal 20 kB. */
+/** Limits the frame rate, because each frame sends 20 kB to the terminal. */
 const DRAW_INTERVAL_MS = 500;
 const SAMPLE_INTERVAL_MS = 1000;
 
-/** Shows it until `q`, Ctrl-C or a signal. The terminal is as it was then. */
+/** Shows the dashboard until `q`, Ctrl-C or a signal, and then restores the terminal. */
 export async function runDashboard(options: DashboardOptions, output: NodeJS.WriteStream): Promise<void> {
   const { clock, cluster } = options;
   const store = new ReducerStore(initialScreenState(options.title, true, clock.now()), reduceScreen, clock);
@@ -107,7 +105,7 @@ export async function runDashboard(options: DashboardOptions, output: NodeJS.Wri
   }
 }
 
-/** What each node counts, null for one that does not answer in time. */
+/** Fetches the metrics of each node. The value is null for a node that does not respond in time. */
 async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<string, readonly MetricRow[] | null>> {
   const requests = sortedNodes(state).map(async (node) => {
     if (!isLive(state, node)) return [node.id, null] as const;
@@ -125,7 +123,7 @@ async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<s
 
 const BARS_MAX = 4;
 
-/** Messages in queues, also taken and dead ones, of the shards that have most. Every replica tells the same. */
+/** Counts the messages of the fullest shards, including in-flight messages and dead letters. All replicas agree. */
 function countMessages(rows: readonly MetricRow[]): ChartBar[] {
   const shards = new Map<string, number>();
   for (const [name, { group = '' }, value] of rows)
@@ -136,7 +134,6 @@ function countMessages(rows: readonly MetricRow[]): ChartBar[] {
     .slice(0, BARS_MAX);
 }
 
-/** Copies of keys in the caches of all nodes, by their state. */
 function countCacheLinesByState(state: ScreenState): ChartBar[] {
   const caches = sortedNodes(state).flatMap((node) => (isLive(state, node) ? (node.told.cache ?? []) : []));
   const sumOf = (name: 'modified' | 'exclusive' | 'shared' | 'invalid') =>
@@ -159,7 +156,6 @@ const NODE_COLUMNS = [
   ['', 30, 'left'],
 ] as const;
 
-/** What the dashboard draws for a state. */
 export function buildFrame(
   state: ScreenState,
   theme: ReturnType<typeof createTheme>,

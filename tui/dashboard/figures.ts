@@ -1,15 +1,14 @@
-/** What the nodes do, second by second: the lines of the charts. Pure. */
+/** Computes the per-second time series for the dashboard's charts. It performs no I/O. */
 import type { MetricRow } from '../../protocol/metrics.js';
 import { isLive, sortedNodes } from '../session/selectors.js';
 import type { NodeView, ScreenState } from '../session/state.js';
 
-/** Seconds that a chart shows. */
 export const CHART_SECONDS = 60;
 
-/** One value a node and second; null where there was none. */
+/** One value per second for each node; null where a sample is missing. */
 export type NodeSeries = ReadonlyMap<string, readonly (number | null)[]>;
 
-/** Entries that the groups led by a node have committed: what it has decided. A group's count goes on with its next leader. */
+/** Entries committed per second by the Raft groups that each node leads. A group's count continues across leaders. */
 export class CommitRates {
   readonly #commitIndexes = new Map<string, number>();
   #sampledAt: number | null = null;
@@ -19,7 +18,6 @@ export class CommitRates {
     return this.#series;
   }
 
-  /** The next sample. */
   addSample(state: ScreenState): void {
     const seconds = this.#sampledAt === null ? 0 : (state.now - this.#sampledAt) / 1000;
     this.#sampledAt = state.now;
@@ -39,7 +37,7 @@ export class CommitRates {
   }
 }
 
-/** Mean time that commands took a node to answer, ms, of those that it answered since the last sample. */
+/** Each node's mean latency in ms, over the commands that it has completed since the previous sample. */
 export class MeanLatencies {
   readonly #previous = new Map<string, { seconds: number; count: number }>();
   #series = new Map<string, (number | null)[]>();
@@ -48,7 +46,7 @@ export class MeanLatencies {
     return this.#series;
   }
 
-  /** `rows`: what each node tells of the metric `command_seconds`, null for one that does not answer. */
+  /** Takes each node's rows of the metric `command_seconds`, or null for a node that did not respond. */
   addSample(nodes: ReadonlyMap<string, readonly MetricRow[] | null>): void {
     const means = new Map<string, number | null>();
     for (const [id, rows] of nodes) means.set(id, rows === null ? null : this.#mean(id, rows));
@@ -62,12 +60,12 @@ export class MeanLatencies {
     const before = this.#previous.get(id) ?? now;
     this.#previous.set(id, now);
     const count = now.count - before.count;
-    // A count that goes back is that of another process.
+    // A count that has decreased means that the node restarted.
     return count > 0 ? (1000 * (now.seconds - before.seconds)) / count : null;
   }
 }
 
-/** The series with one more value each, no longer than a chart shows. A node that is gone leaves when its last value does. */
+/** Appends a value to each series, keeping `CHART_SECONDS`. A removed node is dropped with its last value. */
 function appendValues(
   series: ReadonlyMap<string, readonly (number | null)[]>,
   values: ReadonlyMap<string, number | null>,

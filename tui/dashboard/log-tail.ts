@@ -1,25 +1,23 @@
-/** Follows the log file of a node: what stands at its end, then every line as it comes. */
+/** Follows a node's log file like `tail -f`: reads its last lines, and then each new line. */
 import { open } from 'node:fs/promises';
 import split2 from 'split2';
 import { delay } from '../control-flow.js';
 
-/** A line of a node's log. */
 export interface LogLine {
   readonly node: string;
-  /** As pino has them: 30 info, 40 warn, 50 error, 60 fatal. */
+  /** The pino log level: 30 info, 40 warn, 50 error, 60 fatal. */
   readonly level: number;
   readonly time: string;
   readonly text: string;
 }
 
-/** What is read of a log that is there already, bytes. */
 const INITIAL_TAIL_BYTES = 16 << 10;
-/** What is read in one look. A node that writes more is cut short: nobody could read it, and the others have to be seen. */
+/** If a node logs more per poll, the excess is skipped: it is too fast to read and would hide the other nodes. */
 const POLL_BYTES_MAX = 256 << 10;
 const POLL_INTERVAL_MS = 250;
 const LINE_LENGTH_MAX = 64 << 10;
 
-/** Calls back with each line until `signal` is aborted, and with the number of bytes that were passed over. Never rejects: a file that is not there may come. */
+/** Reports each line, and any skipped bytes, until `signal` is aborted. Never rejects: a missing file may appear. */
 export async function tailLog(
   path: string,
   node: string,
@@ -36,7 +34,7 @@ export async function tailLog(
     else {
       const { from, length } = range;
       if (from !== offset) {
-        // The first line would be the rest of one.
+        // Reading resumes in the middle of a line, so discard the first line.
         lines = createSplitter(node, onLine, from > 0);
         if (offset >= 0 && from > offset) onSkipped(from - offset);
       }
@@ -47,7 +45,7 @@ export async function tailLog(
   }
 }
 
-/** Reads what is new behind `at`, -1 for the first time; null while there is no such file. */
+/** Reads the new bytes after `offset`, which is -1 on the first call. Returns null if the file does not exist. */
 async function readNewBytes(
   path: string,
   offset: number,
@@ -56,7 +54,7 @@ async function readNewBytes(
   try {
     await using file = await open(path);
     const { size } = await file.stat();
-    // A shorter file is another one.
+    // A file that has become shorter has been replaced, so read it from the start.
     const start = offset > size ? 0 : offset;
     const from = start < 0 ? Math.max(0, size - INITIAL_TAIL_BYTES) : Math.max(start, size - POLL_BYTES_MAX);
     const { bytesRead } = await file.read(buffer, 0, Math.min(buffer.length, size - from), from);
@@ -68,7 +66,7 @@ async function readNewBytes(
 
 function createSplitter(node: string, onLine: (logLine: LogLine) => void, startsMidLine = false) {
   let isPartial = startsMidLine;
-  // Its types lack the option by which a line that is too long is left out, in place of an error.
+  // The types of split2 lack `skipOverflow`, which drops an overlong line instead of failing.
   const skip = { skipOverflow: true };
   const lines = split2({ maxLength: LINE_LENGTH_MAX, ...skip });
   lines.on('data', (text: string) => {
@@ -79,7 +77,7 @@ function createSplitter(node: string, onLine: (logLine: LogLine) => void, starts
   return lines;
 }
 
-/** What a line of JSON says, as people read it: the event, then its facts. Null for what is no such line. */
+/** Converts a JSON log line to readable text: the message, then its fields. Returns null for any other line. */
 export function parseLogLine(text: string, node: string): LogLine | null {
   try {
     const { level, time, msg, node: _, pid: _pid, hostname: _host, err, ...fields } = JSON.parse(text);

@@ -1,4 +1,4 @@
-/** The dashboard as blessed draws it: charts, tables and logs for the size that there is. */
+/** Draws the dashboard's charts, tables and logs with blessed, laid out for the current terminal size. */
 import blessed from 'blessed';
 import contrib from 'blessed-contrib';
 import { formatCount } from '../spelling.js';
@@ -7,32 +7,25 @@ import { stopForeground } from '../terminal/environment.js';
 import { sanitize } from '../terminal/sanitize.js';
 import type { NodeSeries } from './figures.js';
 
-/** A table: heads with their widths, and rows. */
 export interface DashboardTable {
   readonly columns: readonly (readonly [heading: string, width: number, align: 'left' | 'right'])[];
   readonly rows: readonly (readonly string[])[];
 }
 
-/** Everything that is shown. */
 export interface DashboardFrame {
   readonly title: string;
   readonly commits: NodeSeries;
   readonly latencies: NodeSeries;
-  /** The first cell of a row is the name of the node. */
+  /** The table of nodes. The first cell of each row is the node's name. */
   readonly nodes: DashboardTable;
-  /** Messages in queues, by shard. */
   readonly messagesByShard: readonly ChartBar[];
-  /** Copies in caches, by state. */
   readonly cacheLinesByState: readonly ChartBar[];
   readonly logs: { readonly label: string; readonly lines: readonly string[] };
 }
 
-/** Below this charts cannot be drawn. */
+/** The smallest terminal in which the charts can be drawn. */
 const TERMINAL_SIZE_MIN = { columns: 60, rows: 20 };
-/**
- * One colour a node, in the order of the table, with its code. What has none is in the colour of the terminal's own text: white cannot be read on a
- * light ground.
- */
+/** Node colours in table order, with ANSI codes. Other text keeps the default: white is unreadable on light themes. */
 const COLOURS = [
   ['cyan', 36],
   ['yellow', 33],
@@ -44,14 +37,12 @@ const COLOURS = [
 const DEFAULT_COLOUR = 'normal';
 const BORDER_STYLE = { border: { type: 'line' }, style: { label: { bold: true } } } as const;
 const AXIS_LABEL_INTERVAL_S = 15;
-/** From here on there is room for the bars of messages too. */
 const MESSAGES_BOX_COLUMNS_MIN = 100;
 const MESSAGES_BOX_WIDTH = 24;
 const CACHE_BOX_WIDTH = 20;
-/** One for each state, and a frame. */
+/** One row for each MESI state, plus the border. */
 const CACHE_BOX_HEIGHT = 6;
 
-/** The terminal, drawn upon by blessed. */
 export class DashboardCanvas {
   readonly #screen: blessed.Widgets.Screen;
   #draw: ((frame: DashboardFrame) => void) | null = null;
@@ -60,9 +51,9 @@ export class DashboardCanvas {
 
   constructor(output: NodeJS.WriteStream, ascii: boolean, onKey: (name: string) => void) {
     this.#ascii = ascii;
-    // Frames in Unicode where there is any: not every terminal has the alternate character set that blessed would take.
+    // Prefer Unicode borders, because not every terminal has the alternate character set that blessed would use.
     if (!ascii) process.env['NCURSES_NO_UTF8_ACS'] = '1';
-    // The entries of other terminals have strings that blessed cannot compile, and says so on the screen.
+    // Always use xterm's terminfo: blessed cannot compile some other entries, and prints errors on the screen.
     this.#screen = blessed.screen({
       output,
       smartCSR: true,
@@ -74,7 +65,7 @@ export class DashboardCanvas {
     this.#screen.on('keypress', (_: string, { full }: { full: string }) =>
       full === 'C-z' ? this.#suspend() : onKey(full),
     );
-    // Charts keep the size that they were made with.
+    // Charts cannot be resized, so rebuild them.
     this.#screen.on('resize', () => {
       this.#draw = null;
       if (this.#lastFrame !== null) this.show(this.#lastFrame);
@@ -92,7 +83,7 @@ export class DashboardCanvas {
     this.#screen.destroy();
   }
 
-  /** Gives the shell its terminal until `fg`, as ^Z does everywhere. */
+  /** Handles Ctrl-Z: returns the terminal to the shell until `fg`. */
   #suspend(): void {
     const screen = this.#screen as blessed.Widgets.Screen & { leave(): void; enter(): void };
     screen.leave();
@@ -165,7 +156,6 @@ export class DashboardCanvas {
   }
 }
 
-/** The colour of each node, by its name. */
 type NodeColours = ReadonlyMap<string, (typeof COLOURS)[number] | undefined>;
 
 function createChart(
@@ -175,14 +165,14 @@ function createChart(
   const line = contrib.line({
     ...BORDER_STYLE,
     ...bounds,
-    // A longer one would go on over the chart.
+    // A longer label would overlap the chart.
     label: truncateEnd(bounds.label, bounds.width - 4),
     xPadding: 3,
     xLabelPadding: 3,
     minY: 0,
     numYLabels: 4,
     style: { text: DEFAULT_COLOUR, baseline: DEFAULT_COLOUR },
-    // Its types have it for a flag.
+    // The type definitions wrongly declare this option as a boolean.
     showNthLabel: AXIS_LABEL_INTERVAL_S as never,
   });
   if (ascii)
@@ -194,14 +184,14 @@ function createChart(
   return line;
 }
 
-/** What is nearest to a letter of Braille, of which charts are made: its dots are high in the cell, low, or both. */
+/** Approximates a chart's Braille character in ASCII, by whether its dots are high, low or both. */
 function brailleToAscii(character: string): string {
   const dots = character.charCodeAt(0);
   const [isHigh, isLow] = [(dots & 0x1b) !== 0, (dots & 0xe4) !== 0];
   return isHigh && isLow ? ':' : isHigh ? "'" : '.';
 }
 
-/** A missing value is drawn at the ground: blessed-contrib knows no gaps. */
+/** Draws a missing value as 0, because blessed-contrib does not support gaps. */
 function toChartLines(series: NodeSeries, colours: NodeColours) {
   const lines = [...series].map(([title, values]) => ({
     title,
@@ -212,7 +202,7 @@ function toChartLines(series: NodeSeries, colours: NodeColours) {
   return lines.length > 0 ? lines : [{ title: '', x: [' '], y: [0] }];
 }
 
-/** The names of the nodes have the colours of their lines in the charts. */
+/** Formats the table, giving each node's name the colour of its line in the charts. */
 function formatTable({ columns, rows }: DashboardTable, width: number, colours: NodeColours): string {
   const formatCells = (cells: readonly string[]) =>
     columns.map(([, cellWidth, align], i) => fitToWidth(sanitize(cells[i] ?? ''), cellWidth, align)).join(' ');
@@ -226,10 +216,9 @@ function formatTable({ columns, rows }: DashboardTable, width: number, colours: 
   return [heading, ...lines].join('\n');
 }
 
-/** What a bar stands for, and how much of it there is. */
 export type ChartBar = readonly [name: string, value: number];
 
-/** The greatest fills its row. One that is not 0 can be seen. */
+/** The largest value fills its row, and any value above 0 gets at least one block. */
 export function formatBars(bars: readonly ChartBar[], width: number, block: string): string[] {
   const nameWidth = Math.max(...bars.map(([name]) => name.length));
   const countWidth = Math.max(...bars.map(([, value]) => formatCount(value).length));

@@ -1,4 +1,4 @@
-/** What `doctor` reports about certificate files, a change of CA and the users' secrets. Pure. */
+/** The `doctor` checks for certificate files, CA rotation and users' secrets. Pure. */
 import { findLockedOutUsers, joinNames } from '../../protocol/tls/authorities.js';
 import { formatList } from '../names.js';
 import {
@@ -12,7 +12,7 @@ import { type DoctorFinding, warningFinding } from './findings.js';
 
 export interface AuthorityReport {
   readonly findings: readonly DoctorFinding[];
-  /** The state of a change of CA, if nothing is wrong with it. */
+  /** The progress of a CA rotation that has no problems. */
   readonly notes: readonly string[];
 }
 
@@ -73,7 +73,7 @@ function checkSteadyState(status: AuthorityStatus): AuthorityReport {
   }
   const name = describeAuthority(status, current);
   const served = nodes.flatMap((node) => node.served);
-  // Such a secret works only while an intermediate or a cross-signed root stays in the chain.
+  // A secret that pins an intermediate or cross-signed certificate works only while that stays in the chain.
   const indirectUsers = users
     .filter(
       ([, ids]) => ids.every((id) => id !== null && id !== current) && ids.some((id) => served.includes(id ?? '')),

@@ -1,72 +1,65 @@
-/** What is wrong with a machine or a cluster, and how to mend it. Pure: facts in, findings out. */
+/** Derives the problems of a machine or cluster, and their remedies, from collected facts. Pure. */
 
 import { findProblems, RENEW_ADVICE } from '../session/problems.js';
 import type { ClusterStatus } from '../session/survey.js';
 import { formatLatency, formatSize } from '../spelling.js';
 
-/** `error`: something does not work. `warning`: it works, and should be looked at. */
+/** An `error` means that something does not work. A `warning` means that it works but needs attention. */
 export interface DoctorFinding {
   readonly severity: 'warning' | 'error';
   readonly what: string;
   readonly mend: string;
 }
 
-/** The file system of a data folder. */
 export interface DiskFacts {
   readonly directory: string;
   readonly free: number;
   readonly total: number;
-  /** `memory`: gone when the machine stops. */
+  /** The data on a `memory` file system is lost when the machine stops. */
   readonly kind: 'local' | 'network' | 'memory';
-  /** What some syncs took, ms; empty where this user may not write. */
+  /** Measured fsync latencies. Empty if the current user cannot write to the directory. */
   readonly syncs_ms: readonly number[];
 }
 
-/** A node of this machine. */
 export interface NodeFacts {
   readonly id: string;
   readonly isResponding: boolean;
-  /** Why it could not listen, if it does not answer now. */
+  /** Why the node could not listen on its ports. Checked only if the node does not respond. */
   readonly portErrors: readonly string[];
-  /** How many files its process may open; null where that is not known. */
   readonly openFileLimit: number | null;
 }
 
-/** A machine with nodes. */
 export interface MachineFacts {
-  /** Where their settings stand. */
   readonly configPath: string;
-  /** Why no node starts with them; '' when they are good. */
+  /** Why a node cannot start with this configuration, or '' if it is valid. */
   readonly configError: string;
   readonly nodes: readonly NodeFacts[];
-  /** Of each node. */
+  /** The settings that apply to each node on the machine. */
   readonly settings: {
     readonly memory_budget: number;
     readonly log_budget: number;
     readonly connections: number;
   };
-  /** null while nothing is stored yet and there is no place for it. */
+  /** Null if the file system of the data directory cannot be inspected. */
   readonly disk: DiskFacts | null;
-  /** Bytes of memory that there are for all. */
+  /** Memory available to all nodes on the machine, in bytes. */
   readonly memory: number;
-  /** Whether something keeps its clock right; null where that is not known. */
   readonly isClockSynced: boolean | null;
-  /** When the certificate ends, ms since 1970; null without one. */
+  /** In ms since the Unix epoch, or null if there is no certificate. */
   readonly certificateExpiresAt: number | null;
 }
 
-/** A sync is waited for by every command, ms. */
+/** A higher median fsync latency is reported, because every command waits for an fsync. */
 const MEDIAN_SYNC_MS_MAX = 20;
-/** The same for one in a hundred, s: as the alert has it. */
+/** The p99 fsync latency threshold, which matches the monitoring alert. */
 const P99_SYNC_SECONDS_MAX = 0.1;
-/** What a node takes in memory beside its budget, bytes. */
 const NODE_OVERHEAD_BYTES = 100 * 2 ** 20;
-/** Descriptors of a node that are not for connections which it knows: files, and connections without a hello. */
+/** File descriptors that a node needs besides established connections: files and pending handshakes. */
 const RESERVED_DESCRIPTORS = 384;
 const NTP_REMEDY = 'run `timedatectl set-ntp true`, or install chrony';
 const WEEK_MS = 7 * 86_400_000;
 
-/** What is wrong with a machine at `now`, ms since 1970. */
+/** `now` is in ms since the Unix epoch. */
 export function diagnoseMachine(facts: MachineFacts, now: number): DoctorFinding[] {
   const { configPath, configError, nodes, disk, isClockSynced } = facts;
   return [
@@ -133,7 +126,7 @@ function checkOpenFileLimit({ id, openFileLimit }: NodeFacts, connections: numbe
   ];
 }
 
-/** A node that answers tells of its certificate itself. */
+/** Checks expiry only if no local node responds, because a running node reports its own certificate. */
 function checkCertificateExpiry(
   { nodes, certificateExpiresAt: expiresAt }: MachineFacts,
   now: number,
@@ -145,7 +138,6 @@ function checkCertificateExpiry(
     : [warningFinding(`the certificate expires on ${day}`, RENEW_ADVICE)];
 }
 
-/** What is wrong with a cluster. `syncs`: by node, how long one sync in a hundred took at least, s. */
 export function diagnoseCluster(status: ClusterStatus, p99SyncSeconds: ReadonlyMap<string, number>): DoctorFinding[] {
   return [
     ...findProblems(status).map(({ description, cause, remedy, isOutage }) =>

@@ -1,4 +1,4 @@
-/** Gathers the facts of a machine on which nodes run, or are to run. */
+/** Collects facts about this machine for `doctor`: its disk, memory, clock, ports and node configuration. */
 import { execFile } from 'node:child_process';
 import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
 import { totalmem } from 'node:os';
@@ -18,20 +18,17 @@ import type { DiskFacts, MachineFacts, NodeFacts } from './findings.js';
 
 const execFileAsync = promisify(execFile);
 
-/** Syncs that are measured, and how much is written before each, bytes. */
 const SYNC_SAMPLES = 20;
 const SYNC_TEST_BLOCK = Buffer.alloc(4096, 1);
-/** Another program has so long to answer, ms. */
 const SUBPROCESS_TIMEOUT_MS = 10_000;
 
-/** Types of file systems (statfs(2)): NFS, SMB, CIFS, SMB2, Ceph; tmpfs, ramfs. */
+/** File system types from statfs(2). Network: NFS, SMB, CIFS, SMB2 and Ceph. Memory: tmpfs and ramfs. */
 const NETWORK_FS_TYPES: ReadonlySet<number> = new Set([0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400]);
 const MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 
-/** The processes of the nodes that answer, by id. */
 export type PidsByNode = ReadonlyMap<string, number>;
 
-/** The machine of a node that `concord-node setup` has made, or that has the same file. `file` is '' if variables configure it. */
+/** For a node installed as by `concord-node setup`. `file` is '' if environment variables configure the node. */
 export async function inspectOwnMachine(file: string, pids: PidsByNode): Promise<MachineFacts> {
   const settings = readOwnNode(file);
   const { id, listen, http } = settings;
@@ -52,15 +49,15 @@ export async function inspectOwnMachine(file: string, pids: PidsByNode): Promise
     ...(await inspectSystem(settings.data)),
     configPath: file || 'the CONCORD_NODE_* variables',
     configError,
-    // Where it would listen is only known of settings that are good.
+    // Check the ports only if the configuration is valid, because otherwise the addresses are unknown.
     nodes: [await inspectNode(id, settings.data, configError === '' ? [listen, http] : [], pids)],
     settings: settings.numbers,
-    // The node's own check reports an unusable certificate.
+    // Ignore an unusable certificate here, because `concord-node --check` reports it.
     certificateExpiresAt: tryOr(() => readCredentials(settings.files).expires_at, null),
   };
 }
 
-/** This machine with the local cluster. @throws ConcordError BAD_CONFIG */
+/** For a machine that runs the local cluster. @throws ConcordError BAD_CONFIG */
 export async function inspectLocalMachine(
   { config, data }: { readonly config: string | null; readonly data: string | null },
   pids: PidsByNode,
@@ -87,12 +84,12 @@ export async function inspectLocalMachine(
 }
 
 async function inspectSystem(data: string): Promise<Pick<MachineFacts, 'disk' | 'memory' | 'isClockSynced'>> {
-  // 0 without a limit; where there is none it may also be said as a number beyond all memory.
+  // Without a memory limit, `constrainedMemory` returns 0 or a number larger than the total memory.
   const limit = process.constrainedMemory() || Number.POSITIVE_INFINITY;
   return { disk: inspectDisk(data), memory: Math.min(totalmem(), limit), isClockSynced: await isClockSynced() };
 }
 
-/** True if a node's process holds the lock of this data directory, even if the process hangs. */
+/** True if a node's process holds the lock on this data directory, even if the process hangs. */
 export function hasNodeProcess(data: string): Promise<boolean> {
   return isDirectoryLocked(data, 'node').catch(() => false);
 }
@@ -101,7 +98,7 @@ export function hasSystemd(): boolean {
   return existsSync('/run/systemd/system');
 }
 
-/** False also if this user cannot look into the directory. */
+/** True if the data directory has no identity file. False if the current user cannot read the directory. */
 export function lacksIdentity(data: string): boolean {
   return tryOr(() => statSync(join(data, 'identity.json'), { throwIfNoEntry: false }) === undefined, false);
 }
@@ -114,7 +111,7 @@ async function inspectNode(
 ): Promise<NodeFacts> {
   const pid = pids.get(id);
   if (pid !== undefined) return { id, isResponding: true, portErrors: [], openFileLimit: readOpenFileLimit(pid) };
-  // The owner of the ports is then the node itself.
+  // Skip the port check if the node's process is running, because that process owns the ports.
   if (await hasNodeProcess(data)) return { id, isResponding: false, portErrors: [], openFileLimit: null };
   const checks = addresses.filter((address) => address !== '').map((address) => assertPortFree(id, address));
   const portErrors = (await Promise.allSettled(checks)).flatMap((check) =>
@@ -123,13 +120,12 @@ async function inspectNode(
   return { id, isResponding: false, portErrors, openFileLimit: null };
 }
 
-/** How many files a process may open; null when nobody says so. */
 function readOpenFileLimit(pid: number): number | null {
   const limit = /^Max open files +(\d+)/m.exec(readProcFile(`${pid}/limits`))?.[1];
   return limit === undefined ? null : Number(limit);
 }
 
-/** The disk of a folder, or of where it will be. */
+/** Inspects the file system of the data directory or, if that does not exist, of its nearest existing ancestor. */
 export function inspectDisk(data: string): DiskFacts | null {
   let directory = data;
   while (!existsSync(directory) && dirname(directory) !== directory) directory = dirname(directory);
@@ -142,14 +138,14 @@ export function inspectDisk(data: string): DiskFacts | null {
   }
 }
 
-/** What syncs take there, ms; empty where nothing can be written. */
+/** Returns fsync latencies in ms, or an empty array if the directory is not writable. */
 function measureSyncs(directory: string): number[] {
   const path = join(directory, `.doctor-${process.pid}`);
   const latencies: number[] = [];
   try {
     const fd = openSync(path, 'wx');
     try {
-      // The first one also makes room, as a log has it already.
+      // Discard the first sample, which also allocates the block. A node's log segments are preallocated.
       for (let i = 0; i <= SYNC_SAMPLES; i++) {
         writeSync(fd, SYNC_TEST_BLOCK, 0, SYNC_TEST_BLOCK.length, 0);
         const startedAt = performance.now();

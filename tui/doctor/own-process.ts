@@ -1,4 +1,4 @@
-/** Advice about the node of this machine. Unlike that of a remote node, its process can be inspected. Pure. */
+/** Advice from `doctor` about this machine's node, whose process, unlike a remote node's, can be inspected. Pure. */
 import type { OwnNode } from '../own-node.js';
 import { RENEW_ADVICE } from '../session/problems.js';
 import type { ClusterStatus } from '../session/survey.js';
@@ -7,12 +7,12 @@ import { type DoctorFinding, errorFinding, warningFinding } from './findings.js'
 export interface OwnNodeProcess {
   readonly node: OwnNode;
   readonly isRunning: boolean;
-  /** The data directory has no identity file: the node has never run, or has lost its data. */
+  /** True if the data directory has no identity file: the node has never run, or has lost its data. */
   readonly lacksData: boolean;
   readonly hasSystemd?: boolean;
 }
 
-/** The survey with the state of the own node's process, which the generic advice about a silent node lacks. */
+/** If this machine's node is down, adds its process state and specific advice to the cluster status. */
 export function withOwnProcess(status: ClusterStatus, own: OwnNodeProcess): ClusterStatus {
   const members = status.members.map((member) =>
     member.id === own.node.id && member.condition === 'down'
@@ -22,14 +22,13 @@ export function withOwnProcess(status: ClusterStatus, own: OwnNodeProcess): Clus
   return { ...status, members };
 }
 
-/** Reports an own node that is missing from the members, for example after its removal. */
 export function checkMembership({ members }: ClusterStatus, { node: { id } }: OwnNodeProcess): DoctorFinding[] {
   if (members.some((member) => member.id === id)) return [];
   const remedy = "check the node's log: it has not joined yet, or it was removed";
   return [warningFinding(`${id}, the node on this machine, is not a member of the cluster`, remedy)];
 }
 
-/** The finding if no node answers. `own` is null on a machine without a node. */
+/** Returns the finding for a cluster in which no node responds. `own` is null if this machine has no node. */
 export function unreachableFinding(message: string, own: OwnNodeProcess | null): DoctorFinding {
   if (/certificate/i.test(message))
     return errorFinding(
@@ -41,7 +40,7 @@ export function unreachableFinding(message: string, own: OwnNodeProcess | null):
   return errorFinding(message, own.lacksData && !own.isRunning ? missingDataAdvice(own) : ownNodeAdvice(own));
 }
 
-/** Without an answer from the cluster, it is unknown whether the node has ever been a member. */
+/** Without a response from the cluster, it is unknown whether the node has ever been a member. */
 function missingDataAdvice(own: OwnNodeProcess): string {
   const { id, data } = own.node;
   return `${id} is not running, and its data directory ${data} is missing or has no data. If ${id} has run before, check that the volume is mounted; if the data is lost, restore a backup or see "Replacing a failed node" in the manual. If ${id} is new, read ${describeLog(own)}`;

@@ -1,65 +1,59 @@
-/** Whether what the clients of a drill were told can be true of a cluster that keeps its promises, and how long it did not serve. */
+/** Checks the call history of a drill's load against the cluster's guarantees, and measures the outages. */
 
-/** What the load beside a drill does; each is a service by itself. */
+/** The operations of a drill's background load. Outages are measured for each operation separately. */
 export const LOAD_OPERATIONS = ['produce', 'dequeue', 'acquire', 'write', 'read'] as const;
 export type LoadOperation = (typeof LOAD_OPERATIONS)[number];
 
-/** One call of the load. */
 export interface LoadCall {
   readonly verb: LoadOperation;
   readonly started_ms: number;
   readonly completed_ms: number;
-  /** unknown: nobody can say whether it was carried out. */
+  /** 'unknown' means an indefinite error: the call may or may not have taken effect. */
   readonly outcome: 'done' | 'refused' | 'unknown';
-  /** Of the error; '' when it was done. */
+  /** The error code; '' if the call succeeded. */
   readonly code: string;
-  /** The number of the message, the token of the lock, or the value of the key; null for an empty queue and a key that is not there. */
+  /** The message number, fencing token or key value; null for an empty queue or a missing key. */
   readonly value: number | null;
-  /** Made because the one before had failed. */
   readonly isRetry: boolean;
 }
 
-/** The longest time in which no call of a kind was done. */
+/** The longest interval in which no call of one operation succeeded. */
 export interface DrillOutage {
   readonly verb: LoadOperation;
   readonly ms: number;
-  /** When it began, from the beginning of the time that is judged. */
+  /** Start of the outage, relative to the start of the checked period. */
   readonly from_ms: number;
 }
 
-/** A promise of the cluster, and what broke it. */
+/** The result of checking one guarantee of the cluster. */
 export interface GuaranteeResult {
   readonly promise: 'nothing lost' | 'nothing doubled' | 'tokens rising' | 'no stale read';
-  /** How many answers it was held against. */
+  /** Number of responses that were checked against the guarantee. */
   readonly checked: number;
-  /** One line for each time that it was broken, the first ones. */
+  /** Descriptions of the first violations of the guarantee. */
   readonly broken: readonly string[];
-  /** When each of these was told, from the beginning of the time that is judged. */
+  /** The time of each violation, relative to the start of the checked period. */
   readonly broken_ms: readonly number[];
 }
 
-/** A promise that was seen to be broken. */
 interface Violation {
   readonly at_ms: number;
   readonly text: string;
 }
 
-/** What the load has seen. */
 export interface DrillFindings {
-  /** The longest first. */
+  /** The longest outage of each operation, longest first. */
   readonly outages: readonly DrillOutage[];
   readonly calls: number;
   readonly failed: number;
   readonly retried: number;
-  /** Failures by their codes. */
   readonly errors: Readonly<Record<string, number>>;
   readonly promises: readonly GuaranteeResult[];
 }
 
-/** More of them tell nothing new. */
 const REPORTED_VIOLATIONS_MAX = 5;
 
-/** Judges all calls of a load, and its service from `from_ms` to `to_ms`. `isEmptied`: it got out of its queue all that was in there at the end. */
+/** Checks all calls, and measures outages from `from_ms` to `to_ms`. `isDrained`: the load emptied its queue. */
 export function checkHistory(
   calls: readonly LoadCall[],
   from_ms: number,
@@ -97,7 +91,7 @@ export function checkHistory(
   };
 }
 
-/** A promise that was held against nothing has not been shown to hold. */
+/** A guarantee that was checked against no response has not been shown to hold. */
 export function isUpheld({ checked, broken }: GuaranteeResult): boolean {
   return checked > 0 && broken.length === 0;
 }
@@ -132,7 +126,7 @@ function checkNoLoss(
     const unknown = `cannot verify ${subject}: the cluster was unavailable at the end of the drill, and may still have ${pronoun}`;
     return toGuaranteeResult('nothing lost', acknowledged.length, [{ at_ms: to_ms, text: unknown }]);
   }
-  // One whose end nobody knows may have taken one of them.
+  // Each dequeue with an unknown outcome may have removed one of the missing messages.
   const uncertain = dequeued.filter(({ outcome }) => outcome === 'unknown').length;
   const violations = missing
     .slice(uncertain)
@@ -153,7 +147,7 @@ function checkNoDuplicates(dequeued: readonly LoadCall[]): GuaranteeResult {
   return toGuaranteeResult('nothing doubled', seen.size, violations);
 }
 
-/** Whoever asks for the lock after somebody was given it has the greater token. */
+/** Checks that an acquire that starts after another has succeeded gets a higher fencing token. */
 function checkTokenOrder(grants: readonly LoadCall[]): GuaranteeResult {
   const done = grants.filter(isSuccess);
   const highestBefore = trackHighest(done);
@@ -170,8 +164,8 @@ function checkTokenOrder(grants: readonly LoadCall[]): GuaranteeResult {
 }
 
 /**
- * Values are written by one client, each greater than the one before. Whoever begins to read when a value was acknowledged, or read by somebody, gets
- * that or a later one. Only a write whose end nobody knows may still take effect after later ones.
+ * One client writes increasing values. A read that starts after a value was acknowledged or read must return that value
+ * or a later one. Only a write with an unknown outcome can still take effect after later writes.
  */
 function checkNoStaleReads(writes: readonly LoadCall[], reads: readonly LoadCall[]): GuaranteeResult {
   const uncertain = new Set(writes.filter(({ outcome }) => outcome === 'unknown').map(({ value }) => value));
@@ -193,7 +187,7 @@ function checkNoStaleReads(writes: readonly LoadCall[], reads: readonly LoadCall
   return toGuaranteeResult('no stale read', done.length, violations);
 }
 
-/** Tells the greatest number that anybody had been told before a time. To be asked for later and later times. */
+/** Returns a function that gives the highest value returned before a time. Its argument must never decrease. */
 function trackHighest(calls: readonly LoadCall[]): (time_ms: number) => number {
   const sorted = calls.toSorted((a, b) => a.completed_ms - b.completed_ms);
   let next = 0;

@@ -1,4 +1,4 @@
-/** Steady work beside a drill: programs that produce and take messages, hold a lock in turn, write a key and read it at every node. */
+/** A drill's background load: clients produce and consume, compete for a lock, and write and read a key. */
 import { randomUUID } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -6,34 +6,30 @@ import type { BatchClock } from '../batch/attempt.js';
 import type { DrillSettings } from '../batch/batch.js';
 import { LOAD_OPERATIONS, type LoadCall, type LoadOperation } from './judge.js';
 
-/** The queue, the lock and the key that it works on: a drill can ask who leads or owns them. */
+/** The name of the load's queue, lock and key. A drill can use it to look up their leader or owner. */
 const RESOURCE_NAME = 'drill';
-/** Between two calls of a kind by one client, ms. */
 const CALL_INTERVAL_MS = 20;
-/** Time for a call. What fails is tried again, as a program would, ms. */
+/** A call that times out is retried, as an application would do. */
 const CALL_TIMEOUT_MS = 1000;
-/** A message that may have been taken cannot be asked for again: this is longer than any fault lasts, ms. */
+/** Longer than any fault lasts, because a dequeue that may have removed a message cannot be retried. */
 const DEQUEUE_TIMEOUT_MS = 60_000;
-/** Time to get back what is left in the queue. A cluster that does not serve by then may never do, ms. */
+/** Time to drain the queue at the end. A cluster that is still unavailable by then may never recover. */
 const DRAIN_TIMEOUT_MS = 20_000;
 
-/** A message. */
 interface LoadMessage {
   readonly number: number;
   readonly filler: Uint8Array;
 }
 
-/** A load on a cluster, by these clients. */
 export class DrillLoad {
   readonly calls: LoadCall[] = [];
   readonly #clients: readonly Cluster[];
   readonly #durability: DrillSettings['cacheDurability'];
   readonly #padding: Buffer;
   readonly #clock: BatchClock;
-  /** Messages of an earlier load are not taken for its own. */
+  /** Part of each deduplication ID, so that messages are not mistaken for those of an earlier load. */
   readonly #runId = randomUUID();
   readonly #stop = new AbortController();
-  /** Ends calls that are still waited for. */
   readonly #cancelDequeues = new AbortController();
   #running: Promise<unknown> = Promise.resolve();
   #messageCount = 0;
@@ -45,7 +41,7 @@ export class DrillLoad {
     this.#clock = clock;
   }
 
-  /** Begins when everything has been answered once. @throws ConcordError */
+  /** Starts the load after the queue, the cache and the lock have each responded once. @throws ConcordError */
   async start(): Promise<void> {
     const [first] = this.#clients;
     if (first === undefined) return;
@@ -63,7 +59,7 @@ export class DrillLoad {
     ]);
   }
 
-  /** Resolves when a call of each kind was asked for and done from now on, or after `ms`. */
+  /** Resolves once a call of every operation has started and succeeded after this moment, or after `ms`. */
   async waitForService(ms: number, signal: AbortSignal): Promise<void> {
     const since = this.#clock.now();
     const isServed = (verb: LoadOperation) =>
@@ -72,10 +68,7 @@ export class DrillLoad {
       await this.#clock.sleep(CALL_INTERVAL_MS, signal);
   }
 
-  /**
-   * Ends it, takes out what is left in the queue, and leaves nothing behind. Resolves false when the cluster did not give back all of it in time, or
-   * before `hurry`.
-   */
+  /** Stops the load and removes its data. Resolves to false if a timeout or `forceStop` cut the draining short. */
   async stop(forceStop: AbortSignal): Promise<boolean> {
     this.#stop.abort();
     const drained = new AbortController();
@@ -98,7 +91,7 @@ export class DrillLoad {
     return dequeued === null;
   }
 
-  /** A message is produced again until that is acknowledged: the cluster knows it by `dedup`. */
+  /** Retries each message until it is acknowledged. The cluster deduplicates the retries by `dedup`. */
   async #runProducer(client: Cluster): Promise<void> {
     const queue = client.queue<LoadMessage>(RESOURCE_NAME);
     await this.#repeat(async () => {
@@ -120,7 +113,7 @@ export class DrillLoad {
     return this.#repeat(async (isRetry) => (await this.#dequeue(client, isRetry)) !== undefined);
   }
 
-  /** The number of the message, null when there is none, undefined when that failed. */
+  /** Resolves to the message's number, null if the queue is empty, or undefined if the call failed. */
   async #dequeue(client: Cluster, isRetry: boolean): Promise<number | null | undefined> {
     let number: number | null | undefined;
     await this.#recordCall('dequeue', isRetry, null, async () => {
@@ -140,7 +133,7 @@ export class DrillLoad {
           .lock(RESOURCE_NAME)
           .acquire({ wait_ms: CALL_TIMEOUT_MS, timeout_ms: CALL_TIMEOUT_MS });
         const { token } = lock;
-        // Whatever becomes of this call, the library goes on until the lock is given back.
+        // Even if this call fails, the client library keeps trying until the lock is released.
         void lock.release({ timeout_ms: CALL_TIMEOUT_MS }).catch(() => {});
         return token;
       }),
@@ -159,7 +152,7 @@ export class DrillLoad {
     });
   }
 
-  /** Every node has a copy of its own: each is asked in turn, also one that the others do not hear. */
+  /** Reads from the nodes round-robin, even a partitioned one, because each caches its own copy of the key. */
   #runReader(client: Cluster): Promise<void> {
     let nextNode = 0;
     return this.#repeat((isRetry) => {
@@ -175,14 +168,14 @@ export class DrillLoad {
     });
   }
 
-  /** Makes calls until the load ends; each hears whether the one before failed, and tells whether it was done. */
+  /** Repeats `call` until the load stops. `call` learns whether it is a retry, and resolves to true on success. */
   async #repeat(call: (isRetry: boolean) => Promise<boolean>): Promise<void> {
     const { signal } = this.#stop;
     for (let isSuccess = true; !signal.aborted; await this.#clock.sleep(CALL_INTERVAL_MS, signal))
       isSuccess = await call(!isSuccess);
   }
 
-  /** Makes a call and writes down what came of it. `number` is known before, or null. */
+  /** Makes a call and records its outcome. `value` is the value to be written, or null if it is not yet known. */
   async #recordCall(
     verb: LoadOperation,
     isRetry: boolean,

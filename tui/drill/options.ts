@@ -2,17 +2,14 @@
 import { Command } from 'commander';
 import { addGlobalOptions } from '../options.js';
 
-/** What `drill` is told besides the shell's own options. */
 export interface DrillOptions {
-  /** The file for the verdicts as JUnit writes them; null for none. */
+  /** Path of the file for the results as JUnit XML; null writes no such file. */
   readonly junit: string | null;
-  /** The folder for the recordings of the drills. */
   readonly recordings: string;
 }
 
 export const DRILL_DEFAULTS: DrillOptions = { junit: null, recordings: '.' };
 
-/** The subcommand: `concord drill file.yaml...`. */
 export function createDrillCommand(): Command {
   const command = new Command('drill')
     .description('inject faults into a cluster under load, and check its guarantees')

@@ -1,4 +1,4 @@
-/** The verdict of a drill, for people, programs and machines that collect tests. All of it pure. */
+/** Formats the result of a drill as text, JSON and JUnit XML. It performs no I/O. */
 
 import { formatElapsed } from '../batch/attempt.js';
 import { createSyntheticReply, type StepResult } from '../batch/ended.js';
@@ -6,27 +6,26 @@ import { formatCountOf } from '../batch/report-text.js';
 import { renderJson } from '../plain/render.js';
 import { type DrillFindings, isUpheld } from './judge.js';
 
-/** A drill that was played to its end. */
 export interface DrillResult extends DrillFindings {
   readonly drill: string;
   readonly file: string;
   readonly ms: number;
-  /** The longest time without service that it allows. */
+  /** The longest outage with which the drill still passes. */
   readonly allowed_ms: number;
   readonly steps: number;
-  /** What the steps of its timeline that did not go as expected had to say. */
+  /** Descriptions of the drill's failed steps. */
   readonly missed: readonly string[];
-  /** When each of these ended, from the beginning of the timeline. */
+  /** When each failed step ended, relative to the start of the drill's steps. */
   readonly missed_ms: readonly number[];
 }
 
-/** Something that should not have happened, and when, from the beginning of the timeline. */
+/** An outage, violation or failed step of a drill. `at_ms` is relative to the start of the drill's steps. */
 export interface DrillFailure {
   readonly at_ms: number;
   readonly text: string;
 }
 
-/** All that went wrong, in the order of time. */
+/** Returns all failures of a drill in chronological order. */
 export function listFailures({ outages, allowed_ms, promises, missed, missed_ms }: DrillResult): DrillFailure[] {
   const longOutages = outages.filter(({ ms }) => ms > allowed_ms);
   return [
@@ -39,19 +38,17 @@ export function listFailures({ outages, allowed_ms, promises, missed, missed_ms 
   ].sort((a, b) => a.at_ms - b.at_ms);
 }
 
-/** One of the things that a drill has to show. */
 interface DrillCheck {
   readonly name: string;
   readonly passed: boolean;
   readonly detail: string;
 }
 
-/** True when everything that it had to show was shown. */
 export function hasPassed(result: DrillResult): boolean {
   return listChecks(result).every(({ passed }) => passed);
 }
 
-/** The verdict in lines. `recording`: the file of its recording; '' when there is none. */
+/** `recording` is the path of the drill's recording, or '' if there is none. */
 export function formatDrillText(result: DrillResult, recording = ''): string {
   const { drill, ms, calls, failed, retried, errors } = result;
   const codes = Object.entries(errors).map(([code, count]) => `${code} ${count}`);
@@ -66,7 +63,6 @@ export function formatDrillText(result: DrillResult, recording = ''): string {
   return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${formatElapsed(ms)}`, ...lines].join('\n');
 }
 
-/** The verdict as the reply of a command. */
 export function formatDrillJson(result: DrillResult): string {
   const passed = hasPassed(result);
   const report = {
@@ -80,21 +76,19 @@ export function formatDrillJson(result: DrillResult): string {
   });
 }
 
-/** What a step that missed had to say. */
 export function describeFailedStep({ reply, reason, step, expected }: StepResult): string {
   const actual = reply.error === null ? JSON.stringify(reply.result) : `${reply.error.code} ${reply.error.message}`;
   const expectation = expected === null ? '' : `, expected ${JSON.stringify(expected)}`;
   return `line ${step.location.line}: ${reply.command}: ${reason ?? `${actual}${expectation}`}`;
 }
 
-/** A drill that could not be played. */
 export interface DrillError {
   readonly drill: string;
   readonly file: string;
   readonly error: string;
 }
 
-/** All drills as JUnit writes tests: a suite for each, a case for each thing that it had to show. */
+/** Formats drills as JUnit XML, with a test suite for each drill and a test case for each of its checks. */
 export function formatJunit(drills: readonly (DrillResult | DrillError)[]): string {
   const suites = drills.map((drill) => {
     const name = quoteAttribute(drill.drill);
@@ -147,7 +141,7 @@ function listChecks({ outages, allowed_ms, promises, steps, missed }: DrillResul
   ];
 }
 
-/** A text in quotes, with nothing in it that XML does not take. */
+/** Quotes and escapes an XML attribute value, replacing characters that XML does not allow. */
 function quoteAttribute(text: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: XML has no way to write them.
   const clean = text.replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\ufffe\uffff]|\p{Surrogate}/gu, '\uFFFD');

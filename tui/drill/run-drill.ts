@@ -1,4 +1,4 @@
-/** Plays one drill: its timeline as a batch, the load beside it, and the judgement. */
+/** Runs one drill: executes its steps as a batch under a background load, and checks the load's history. */
 import type { BatchClock } from '../batch/attempt.js';
 import { type Batch, countSteps } from '../batch/batch.js';
 import type { StepResult } from '../batch/ended.js';
@@ -8,22 +8,19 @@ import { checkHistory } from './judge.js';
 import { DrillLoad } from './load.js';
 import { type DrillResult, describeFailedStep } from './report.js';
 
-/** Programs that work beside it. */
 const LOAD_CLIENTS = ['load-1', 'load-2'];
 
-/** What a drill is played with. */
 export interface DrillEnvironment {
   readonly sessions: BatchSessions;
   readonly clock: BatchClock;
   readonly interrupt: AbortSignal;
   readonly forceStop: AbortSignal;
-  /** Hears of each step as it ends, and when that is, from the beginning of the timeline. */
+  /** Called when a step ends, with the time since the start of the drill's steps. */
   report(result: StepResult, at_ms: number): void;
-  /** Hears when the timeline begins. */
   onStepsStart?(): void;
 }
 
-/** Plays it on a cluster that is open. null when it was interrupted: half a drill shows nothing. @throws ConcordError */
+/** Runs on an open cluster. Resolves to null if interrupted: a partial drill proves nothing. @throws ConcordError */
 export async function runDrill(
   batch: Batch,
   { sessions, clock, interrupt, forceStop, report, onStepsStart }: DrillEnvironment,
@@ -32,7 +29,7 @@ export async function runDrill(
   const clients = await Promise.all(LOAD_CLIENTS.map((name) => sessions.context(name).cluster()));
   const load = new DrillLoad(clients, batch.drill, clock);
   await load.start();
-  // What a new cluster still has to settle is no outage.
+  // Wait for service first, so that the startup of a new cluster does not count as an outage.
   await load.waitForService(allowedOutage_ms, interrupt);
   const from_ms = clock.now();
   onStepsStart?.();

@@ -1,4 +1,4 @@
-/** Listens beside a drill as a screen would, and makes a recording of that: with the steps of the drill, and what went wrong, where it happened. */
+/** Records the cluster's events during a drill, as the TUI would, and adds the drill's steps and failures. */
 import type { Supervisor } from '../cluster/types.js';
 import type { CommandContext } from '../session/call.js';
 import { executeLine } from '../session/execute.js';
@@ -8,20 +8,18 @@ import { createEvent } from '../session/state.js';
 import type { TimedAction } from '../session/told-line.js';
 import type { DrillFailure } from './report.js';
 
-/** The queue of the load, whose group is of most interest, and how often its log is read, ms. */
+/** The queue of the background load. The recording focuses on its Raft group, whose log is read at each tick. */
 const QUEUE = 'drill';
 const LOG_COMMAND = `log 40 --group ${QUEUE}`;
 const TICK_MS = 1000;
 
-/** One who listens. */
 export class DrillRecorder {
   readonly #events: TimedAction[] = [];
   readonly #stopped = new AbortController();
   #focusGroup = '';
-  /** Since when the timeline runs. */
   #startedAt = 0;
 
-  /** Begins to listen. `context`: a session of its own. @throws ConcordError */
+  /** Starts recording. `context` must have its own session. @throws ConcordError */
   async start(context: CommandContext): Promise<void> {
     const [cluster, supervisor] = [await context.cluster(), await context.supervisor()];
     this.#focusGroup = cluster.groupOf(QUEUE);
@@ -36,18 +34,16 @@ export class DrillRecorder {
     void this.#pollLog(context);
   }
 
-  /** The timeline begins. */
   readonly markStepsStart = (): void => {
     this.#startedAt = performance.now();
     this.#record({ kind: 'event', event: createEvent('process', 'drill started') });
   };
 
-  /** A step of the drill has ended. */
   recordStep(line: string, isFailed: boolean): void {
     this.#record({ kind: 'event', event: createEvent(isFailed ? 'warn' : 'process', `drill step: ${line}`) });
   }
 
-  /** Ends it. The recording opens where the first failure is, else where the timeline begins. */
+  /** Stops and returns the recording, which opens at the first failure, or else at the drill's first step. */
   finish(drill: string, failures: readonly DrillFailure[]): Recording {
     this.close();
     const [first] = this.#events;
@@ -68,7 +64,6 @@ export class DrillRecorder {
     return recording;
   }
 
-  /** Listens no more. */
   close(): void {
     this.#stopped.abort();
   }

@@ -1,4 +1,4 @@
-/** The line editor as one pure reducer: the line, the history behind it, the search in it and the completions before it. */
+/** The line editor as a pure reducer: the input line, history navigation, reverse search and completion. */
 import type { Completion } from '../grammar/index.js';
 import {
   addToHistory,
@@ -19,29 +19,25 @@ import {
   typeText,
 } from './line.js';
 
-/** Candidates kept of a completion. */
 const CANDIDATES_MAX = 200;
 
-/** The reverse search. */
 export interface HistorySearch {
   readonly query: string;
-  /** Index of the line found, or history.length when nothing was looked for yet. */
+  /** The history index of the matching line, or `history.length` before the first match. */
   readonly at: number;
-  /** Nothing older holds the query. */
+  /** True if no older line contains the query. */
   readonly failed: boolean;
-  /** The line before the search. */
+  /** The input line before the search began. */
   readonly draft: string;
 }
 
-/** The list of completions that is open. */
 export interface OpenCompletion extends Completion {
-  /** Index of the candidate that the line shows, or -1: none yet. */
+  /** The index of the candidate that the input line shows; -1 if none is selected. */
   readonly selected: number;
-  /** What the candidates replace: the line up to the cursor as it was typed. */
+  /** The input line up to the cursor, as it was before a candidate was selected. */
   readonly typed: string;
 }
 
-/** All of the editor. */
 export interface EditorState {
   readonly line: InputLine;
   readonly history: CommandHistory;
@@ -50,12 +46,10 @@ export interface EditorState {
   readonly completion: OpenCompletion | null;
 }
 
-/** An editor with an empty line. */
 export function emptyEditor(history: readonly string[] = []): EditorState {
   return { line: EMPTY_LINE, history: cleanHistory(history), walk: null, search: null, completion: null };
 }
 
-/** What can be done to the editor without saying more. */
 export type SimpleEdit =
   | LineEditName
   | 'history.back'
@@ -69,17 +63,15 @@ export type SimpleEdit =
   | 'complete.previous'
   | 'complete.close';
 
-/** What can be done to the editor. */
 export type EditorCommand =
   | { readonly do: SimpleEdit }
   | { readonly do: 'type'; readonly text: string }
-  /** The line was run: it goes into the history and makes room. */
+  /** Adds the input line to the history and clears it. */
   | { readonly do: 'submitted' }
   | { readonly do: 'load'; readonly history: readonly string[] }
-  /** What the grammar offers here; `refresh` filters an open list and never inserts. */
+  /** Applies the grammar's completions. With `refresh`, only filters an open list and inserts nothing. */
   | { readonly do: 'complete'; readonly completion: Completion; readonly refresh?: boolean };
 
-/** The editor after a command. */
 export function reduceEditor(state: EditorState, command: EditorCommand): EditorState {
   switch (command.do) {
     case 'type':
@@ -119,7 +111,6 @@ export function reduceEditor(state: EditorState, command: EditorCommand): Editor
   }
 }
 
-/** What was killed outlives the line it was killed in. */
 function clearKeepingKillBuffer(line: InputLine): InputLine {
   return { ...EMPTY_LINE, killed: line.killed };
 }
@@ -157,7 +148,7 @@ function dropLastCharacter(query: string): string {
   return Array.from(query).slice(0, -1).join('');
 }
 
-/** Inserts what all candidates have in common; opens the list when there is more than one way to go on. */
+/** Inserts the candidates' common prefix, and opens the list if there are several candidates. */
 function applyCompletion(state: EditorState, completion: Completion, refresh: boolean): EditorState {
   const candidates = completion.candidates.slice(0, CANDIDATES_MAX);
   const [first, second] = candidates;
@@ -175,7 +166,7 @@ function applyCompletion(state: EditorState, completion: Completion, refresh: bo
   return { ...state, line, completion: list, walk: null };
 }
 
-/** A word that is complete makes room for the next; not inside a line, nor inside parentheses. */
+/** Returns the space to add after a completed word; none in the middle of a line or inside parentheses. */
 function spaceAfter(line: InputLine, text: string): string {
   const isInside = line.cursor < line.text.length || line.text.includes('(');
   return isInside || /[\s(=:]$/.test(text) ? '' : ' ';
@@ -189,7 +180,7 @@ function commonPrefix(texts: readonly string[]): string {
   return common;
 }
 
-/** Shows the next or previous candidate in the line; -1 is what was typed. */
+/** Shows the next or previous candidate in the input line. Index -1 restores the typed text. */
 function selectCandidate(state: EditorState, step: 1 | -1): EditorState {
   const { completion } = state;
   if (!completion) return state;

@@ -1,30 +1,28 @@
-/** The lines typed before: a bounded list, walking through it, searching it. Pure functions; the caller keeps the file. */
+/** Pure functions to add to, browse and search the command history. The caller persists it. */
 
-/** Lines remembered. */
 export const HISTORY_LINES_MAX = 1000;
 
-/** Oldest first. */
+/** Command lines, oldest first. */
 export type CommandHistory = readonly string[];
 
-/** The list with a line added at its end. Blank lines and repeats of the newest are not added. */
+/** Appends a line, unless it is blank or repeats the newest line. */
 export function addToHistory(history: CommandHistory, line: string): CommandHistory {
   if (line.trim() === '' || line === history.at(-1)) return history;
   return [...history, line].slice(-HISTORY_LINES_MAX);
 }
 
-/** A list as loaded from a file, made to keep the rules of `addToHistory`. */
+/** Applies the rules of `addToHistory` to lines that were loaded from a file. */
 export function cleanHistory(lines: readonly string[]): CommandHistory {
   return lines.slice(-HISTORY_LINES_MAX).reduce<CommandHistory>((list, line) => addToHistory(list, line), []);
 }
 
-/** A walk through the history. The draft is what was typed before it began. */
+/** A position while browsing the history. `draft` is the text that was typed before browsing began. */
 export interface HistoryPosition {
-  /** Index of the line shown. */
   readonly at: number;
   readonly draft: string;
 }
 
-/** One step to an older line that begins as the draft does, or null when there is none. */
+/** Moves to the next older line that starts with the draft. Returns null if there is none. */
 export function stepBack(
   history: CommandHistory,
   position: HistoryPosition | null,
@@ -37,7 +35,7 @@ export function stepBack(
   return null;
 }
 
-/** One step to a newer line; null is the draft again. */
+/** Moves to the next newer line that starts with the draft. null means a return to the draft. */
 export function stepForward(history: CommandHistory, position: HistoryPosition): HistoryPosition | null {
   for (let at = position.at + 1; at < history.length; at++) {
     if (differsFromDisplayed(history, at, position) && history[at]?.startsWith(position.draft))
@@ -46,12 +44,11 @@ export function stepForward(history: CommandHistory, position: HistoryPosition):
   return null;
 }
 
-/** Repeats of the line that is shown are passed over. */
 function differsFromDisplayed(history: CommandHistory, at: number, position: HistoryPosition | null): boolean {
   return position === null || history[at] !== history[position.at];
 }
 
-/** The index of the newest line before `before` that holds `query`, or -1. Letters match whatever their case. */
+/** Returns the index of the newest line before `before` that contains `query`, ignoring case, or -1. */
 export function searchBack(history: CommandHistory, query: string, before: number): number {
   const needle = query.toLowerCase();
   for (let at = Math.min(before, history.length) - 1; at >= 0; at--) {

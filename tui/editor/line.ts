@@ -1,34 +1,29 @@
-/** One line under edit: text, cursor, kill buffer and undo. A pure reducer; every edit is a function from line to line. */
+/** The input line with its cursor, kill buffer and undo stack. Every edit is a pure function from line to line. */
 import { graphemeAfter, graphemeBefore, tokenStartBefore, wordEndAfter, wordStartBefore } from './text.js';
 
-/** Longest line, UTF-16 units. Longer things are given with `--file`. */
+/** The maximum length of the input line, in UTF-16 units. Longer values are passed with `--file`. */
 export const LINE_LENGTH_MAX = 16_384;
-/** Steps that can be undone. */
 const UNDO_STEPS_MAX = 200;
 
-/** A text and a place in it. */
 export interface TextWithCursor {
   readonly text: string;
-  /** UTF-16 index on a grapheme boundary, 0 to text.length. */
+  /** A UTF-16 index on a grapheme boundary, from 0 to `text.length`. */
   readonly cursor: number;
 }
 
-/** The line under edit. */
 export interface InputLine extends TextWithCursor {
-  /** What ^K, ^U, ^W and Alt-D took last: what ^Y puts back. */
+  /** The text that ^K, ^U, ^W or Alt-D last cut, and that ^Y pastes. */
   readonly killed: string;
-  /** Earlier states, oldest first. */
+  /** The undo stack, oldest first. */
   readonly undo: readonly TextWithCursor[];
-  /** What the last edit was: kills in a row add up, letters in a row are one step of undo. */
+  /** Consecutive kills accumulate in the kill buffer, and consecutive typing is one undo step. */
   readonly last: 'typing' | 'kill' | 'other';
 }
 
-/** An empty line. */
 export const EMPTY_LINE: InputLine = { text: '', cursor: 0, killed: '', undo: [], last: 'other' };
 
 type LineEditFunction = (line: InputLine) => InputLine;
 
-/** All edits that need no more than the line. */
 export const LINE_EDITS = {
   'cursor.left': (line) => moveCursor(line, graphemeBefore(line.text, line.cursor)),
   'cursor.right': (line) => moveCursor(line, graphemeAfter(line.text, line.cursor)),
@@ -49,18 +44,16 @@ export const LINE_EDITS = {
   clear: (line) => (line.text === '' ? line : { ...pushUndo(line), text: '', cursor: 0, last: 'other' }),
 } as const satisfies Record<string, LineEditFunction>;
 
-/** The name of an edit. */
 export type LineEditName = keyof typeof LINE_EDITS;
 
-/** The line with `text` typed at the cursor; as much of it as the line may hold. */
+/** Inserts `text` at the cursor, truncated to the line's length limit. */
 export function typeText(line: InputLine, text: string): InputLine {
   const next = insert(line, text);
   if (next === line || line.last !== 'typing' || text === ' ') return { ...next, last: 'typing' };
-  // Letters in a row are undone together: the step before the first of them stays the newest.
+  // Consecutive characters are undone together, so add no undo step.
   return { ...next, undo: line.undo, last: 'typing' };
 }
 
-/** The line with the part from `from` to the cursor replaced. */
 export function replaceBeforeCursor(line: InputLine, from: number, text: string): InputLine {
   const head = line.text.slice(0, from) + text;
   const newText = head + line.text.slice(line.cursor);
@@ -68,7 +61,7 @@ export function replaceBeforeCursor(line: InputLine, from: number, text: string)
   return { ...pushUndo(line), text: newText, cursor: head.length, last: 'other' };
 }
 
-/** The line with all of it replaced, cursor at the end. Walking the history is no step of undo. */
+/** Replaces the whole text and moves the cursor to the end, without an undo step, as for history browsing. */
 export function setText(line: InputLine, text: string): InputLine {
   return { ...line, text, cursor: text.length, last: 'other' };
 }
@@ -79,7 +72,7 @@ function insert(line: InputLine, text: string): InputLine {
   if (piece === '') return line;
   const { cursor } = line;
   const newText = line.text.slice(0, cursor) + piece + line.text.slice(cursor);
-  // A combining mark joins the letter before it: the cursor goes behind both.
+  // A combining mark joins the preceding character, so the cursor moves past the whole grapheme.
   const position = cursor + piece.length;
   const boundary = position === newText.length ? position : graphemeAfter(newText, position - 1);
   return { ...pushUndo(line), text: newText, cursor: boundary, last: 'other' };
@@ -103,7 +96,7 @@ function killRange(line: InputLine, from: number, to: number): InputLine {
   return { ...deleteRange(line, from, to), killed: isForward ? before + piece : piece + before, last: 'kill' };
 }
 
-/** Swaps the graphemes around the cursor; at the end the last two. */
+/** Swaps the graphemes around the cursor, or the last two if the cursor is at the end. */
 function transpose(line: InputLine): InputLine {
   const { text } = line;
   const middle = line.cursor === text.length ? graphemeBefore(text, line.cursor) : line.cursor;

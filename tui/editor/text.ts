@@ -1,21 +1,18 @@
-/** Where graphemes and words begin and end in a line. Positions are UTF-16 indexes on grapheme boundaries. */
+/** Finds grapheme and word boundaries in a line. Positions are UTF-16 indexes on grapheme boundaries. */
 
 const segmenter = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
 const WORD_CHARACTER = /[\p{L}\p{N}\p{M}_]/u;
 
-/** The boundary before `at`. */
 export function graphemeBefore(text: string, at: number): number {
   if (at <= 0) return 0;
   return segmenter.segment(text).containing(at - 1)?.index ?? 0;
 }
 
-/** The boundary after `at`. */
 export function graphemeAfter(text: string, at: number): number {
   const segment = segmenter.segment(text).containing(at);
   return segment ? segment.index + segment.segment.length : text.length;
 }
 
-/** The beginning of the word before `at`. */
 export function wordStartBefore(text: string, at: number): number {
   let position = at;
   while (position > 0 && !isWordCharacterAt(text, graphemeBefore(text, position)))
@@ -25,7 +22,6 @@ export function wordStartBefore(text: string, at: number): number {
   return position;
 }
 
-/** The end of the word after `at`. */
 export function wordEndAfter(text: string, at: number): number {
   let position = at;
   while (position < text.length && !isWordCharacterAt(text, position)) position = graphemeAfter(text, position);
@@ -33,7 +29,7 @@ export function wordEndAfter(text: string, at: number): number {
   return position;
 }
 
-/** The beginning of what stands between blanks before `at`: what ^W takes. */
+/** Returns the start of the space-delimited token before `at`, which is what ^W cuts. */
 export function tokenStartBefore(text: string, at: number): number {
   let position = at;
   while (position > 0 && text[position - 1] === ' ') position--;

@@ -1,6 +1,6 @@
 /** Lays out help text in a fixed width. */
 
-/** Breaks one paragraph between words. A word that is longer than `width` gets a line of its own. */
+/** Wraps a paragraph at spaces. A word that is longer than `width` gets its own line. */
 export function wrapParagraph(text: string, width: number): string[] {
   const lines: string[] = [];
   for (const word of text.split(' ')) {
@@ -11,7 +11,6 @@ export function wrapParagraph(text: string, width: number): string[] {
   return lines;
 }
 
-/** Indented terms with their descriptions. A description wraps within its own column. */
 export function formatTerms(
   rows: readonly (readonly [term: string, description: string])[],
   width: number,

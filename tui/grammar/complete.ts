@@ -1,4 +1,4 @@
-/** What may come next on a line that is being typed. */
+/** Tab completion for a partially typed command line. */
 import { METRICS } from '../../protocol/metrics.js';
 import { blankPrefixCommand, isPrefixCommand } from './ahead.js';
 import { type LexedLine, lex, type Token } from './lex.js';
@@ -7,41 +7,31 @@ import { type ArgumentSpec, type CommandSpec, countValueTokens, type FlagSpec, i
 import { getCommandDefinition, getSupportedFlags, listCommands, resolveCommandName } from './words.js';
 import { formatValue } from './write.js';
 
-/** The names that a line may mention: those that there are at the moment. */
 export interface CompletionNames {
   readonly nodes: readonly string[];
   readonly groups: readonly string[];
-  /** The locks that this terminal holds, by their names. */
   readonly heldLocks: readonly string[];
-  /** Queues that have something to do. */
   readonly activeQueues?: readonly string[];
-  /** Keys that changed last. */
   readonly recentKeys?: readonly string[];
-  /** Files that were put last. */
   readonly recentFiles?: readonly string[];
-  /** Of messages that this terminal has in hand. */
   readonly pendingReceipts?: readonly string[];
 }
 
-/** Nothing is known of. */
 export const NO_NAMES: CompletionNames = { nodes: [], groups: [], heldLocks: [] };
 
-/** One way to go on. */
 export interface CompletionCandidate {
-  /** Stands in place of the line from `from` to the cursor. */
+  /** Replaces the line from `Completion.from` to the cursor. */
   readonly text: string;
-  /** A few words about it. */
   readonly help: string;
 }
 
-/** All ways to go on. */
 export interface Completion {
-  /** Where the text that is being completed begins: a UTF-16 index into the line, at most the cursor. */
+  /** UTF-16 index in the line at which the text being completed starts. Never after the cursor. */
   readonly from: number;
   readonly candidates: readonly CompletionCandidate[];
 }
 
-/** The ways to go on at `cursor`, best first; none inside a quoted text or brackets. */
+/** Returns the completions at `cursor`, best first. There are none inside quotes or brackets. */
 export function complete(line: string, cursor: number, names: CompletionNames): Completion {
   const typed = line.slice(0, cursor);
   const lexed = lex(typed);
@@ -63,7 +53,7 @@ export function complete(line: string, cursor: number, names: CompletionNames): 
   };
 }
 
-/** True where nothing of ours can come: in an unfinished text or brackets, or right behind a finished one. */
+/** True if the input ends inside a quoted string or brackets, or directly after their closing character. */
 function isInsideLiteral(lexed: LexedLine, typed: string): boolean {
   const last = [...lexed.argumentTokens, ...lexed.trailingTokens].at(-1);
   if (last !== undefined && last.form !== 'bare' && last.end === typed.length) return true;
@@ -105,13 +95,11 @@ function findCandidates(
     : argumentCandidates;
 }
 
-/** True when the command would need a yes, as far as it is typed. */
 function isDestructive(spec: CommandSpec, preceding: readonly Token[]): boolean {
   const chosenEffects = spec.arguments.flatMap(({ choices }) => preceding.map(({ text }) => choices?.[text]?.effect));
   return [spec.effect, ...chosenEffects].includes('destroys');
 }
 
-/** How many arguments stand in `before`. */
 function countPositionals(preceding: readonly Token[], flags: readonly FlagSpec[]): number {
   let count = 0;
   for (let i = 0; i < preceding.length; i++) {
@@ -123,7 +111,7 @@ function countPositionals(preceding: readonly Token[], flags: readonly FlagSpec[
   return count;
 }
 
-/** What may stand as the argument of that position; one that takes the rest goes on to the end, and names nothing twice. */
+/** Returns candidates for the argument at `position`. A variadic argument repeats, without duplicate values. */
 function completePosition(
   spec: CommandSpec,
   position: number,
@@ -195,7 +183,7 @@ function completeKind(kind: ArgumentSpec['kind'], names: CompletionNames): reado
   }
 }
 
-/** Names that are typed as they are: one with a space in it has to be in quotes from its beginning on. */
+/** Keeps only names that need no quotes, because completion cannot insert an opening quote. */
 function filterUnquoted(names: readonly string[] = []): readonly string[] {
   return names.filter((text) => formatValue(text) === text);
 }

@@ -1,15 +1,15 @@
-/** Commands of Redis and etcdctl whose Concord equivalent needs more explanation than its name. */
+/** Advice for Redis and etcdctl commands whose Concord equivalent needs more explanation than its name. */
 import type { CommandName } from './words.js';
 
 export interface ForeignCommand {
   readonly names: readonly string[];
-  /** The closest command that can be typed at the prompt, if there is one. */
+  /** The closest Concord command that can be typed at the prompt, if there is one. */
   readonly command?: CommandName;
   readonly advice: string;
 }
 
 export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
-  // Lower-case `put` and `get` are commands, so these two names match only spellings such as GET.
+  // Lower-case `put` and `get` are Concord commands, so these two names match only spellings such as GET.
   {
     names: ['set', 'put', 'mset', 'hset', 'getset'],
     command: 'write',

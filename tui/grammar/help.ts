@@ -1,4 +1,4 @@
-/** What a person is told about words: signatures, and help for one or all of them. */
+/** Formats usage lines and help text for CLI commands. */
 import { blankPrefixCommand } from './ahead.js';
 import { formatTerms, wrapParagraph } from './columns.js';
 import { lex } from './lex.js';
@@ -7,7 +7,7 @@ import { HELP_TOPICS, isShellOnly, SHELL_ONLY_COMMANDS } from './topics.js';
 import type { ArgumentKind, ArgumentSpec, CommandSpec, FlagSpec } from './word.js';
 import { type CommandName, GLOBAL_FLAGS, getCommandDefinition, listCommands, resolveCommandName } from './words.js';
 
-/** How a word is used: `log [n=20] [--from index] [--group group]`. */
+/** Returns a command's usage line, such as `log [n=20] [--from index] [--group group]`. */
 export function formatUsage(name: CommandName, form: 'plain' | 'call' = 'plain'): string {
   const spec = getCommandDefinition(name);
   const args = spec.arguments.map(formatArgument);
@@ -15,7 +15,7 @@ export function formatUsage(name: CommandName, form: 'plain' | 'call' = 'plain')
   return [synopsis, ...spec.flags.map((flag) => `[${formatFlag(flag)}]`)].join(' ');
 }
 
-/** The usage of the word that `line` begins with, in the form it is being typed in; '' while there is none. */
+/** Returns the usage of the command being typed, in plain or call syntax to match `line`, or '' if unknown. */
 export function usageForLine(line: string): string {
   const inner = lex(blankPrefixCommand(line));
   const { nameToken, isCall } = inner.nameToken === null ? lex(line) : inner;
@@ -23,7 +23,6 @@ export function usageForLine(line: string): string {
   return name === undefined ? '' : formatUsage(name, isCall ? 'call' : 'plain');
 }
 
-/** The list of all words, or everything about one. @throws ConcordError UNKNOWN_WORD */
 export function help(command?: string): string {
   if (command === undefined) return formatCommandList();
   const name = resolveCommandName(command);
@@ -48,7 +47,6 @@ function formatCommandList(): string {
   ].join('\n\n');
 }
 
-/** What stands for the value of a flag where the name of its kind would not do. */
 const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
   span: 'duration',
   wait: 'duration',
@@ -59,7 +57,7 @@ const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
   message: 'queue value',
 };
 
-/** Columns: an 80-column screen less its frame and the indentation of a reply. */
+/** The width of an 80-column screen, minus its frame and the indentation of a reply. */
 const PROSE_WIDTH = 72;
 
 const SYNTAX_HELP = [
@@ -80,7 +78,6 @@ function formatCommandHelp(name: CommandName, spec: CommandSpec): string {
   return parts.filter((part) => part !== '').join('\n\n');
 }
 
-/** The arguments and flags of a command with their descriptions. Each choice is indented below its argument. */
 export function describeParameters(spec: CommandSpec): (readonly [string, string])[] {
   return [
     ...spec.arguments.flatMap(({ name, placeholder = name, help, choices = {}, default: defaultValue }) => [
@@ -91,7 +88,6 @@ export function describeParameters(spec: CommandSpec): (readonly [string, string
   ];
 }
 
-/** Prose in lines that fit the narrowest screen: every paragraph begins a line, and is broken between words. */
 function wrapText(text: string): string {
   return text
     .split('\n')

@@ -1,4 +1,4 @@
-/** The grammar: a line into a command, ways to go on, signatures, help. Pure. */
+/** The command parser's exports: parsing, completion, usage lines and help. Pure. */
 export { type Completion, type CompletionCandidate, type CompletionNames, complete, NO_NAMES } from './complete.js';
 export { formatUsage, help, usageForLine } from './help.js';
 export { isBlankLine } from './lex.js';

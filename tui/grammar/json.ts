@@ -1,9 +1,8 @@
-/** JSON as it is typed: the values of JSON, with object keys that need no quotes. */
+/** Parses JSON values on a command line. Object keys need no quotes. */
 import { LIMITS } from '../../protocol/limits.js';
 import { isLossless, parseJsonNumber } from './number.js';
 import { quoteTruncated, usageError } from './usage.js';
 
-/** A value and the position after it. */
 export interface JsonReadResult {
   readonly value: unknown;
   readonly end: number;
@@ -17,7 +16,6 @@ const LITERALS = new Map<string, unknown>([
   ['false', false],
 ]);
 
-/** Reads the value that starts at `at`: an object, array, string, number, true, false or null. @throws ConcordError USAGE */
 export function readJson(line: string, at: number, depth = 0): JsonReadResult {
   switch (line[at]) {
     case '"':
@@ -31,7 +29,6 @@ export function readJson(line: string, at: number, depth = 0): JsonReadResult {
   }
 }
 
-/** Reads the string whose opening quote is at `at`. @throws ConcordError USAGE */
 export function readString(line: string, at: number): JsonReadResult {
   let end = at + 1;
   while (line[end] !== '"') {
@@ -46,7 +43,7 @@ export function readString(line: string, at: number): JsonReadResult {
   }
 }
 
-/** The value of null, true or false in its JSON spelling, or undefined. */
+/** Returns the value of `null`, `true` or `false`, or undefined for any other text. */
 export function readLiteral(text: string): unknown {
   return LITERALS.get(text);
 }
@@ -74,7 +71,7 @@ function readArray(line: string, at: number, depth: number): JsonReadResult {
   return { value, end };
 }
 
-/** Reads items between commas up to `close`, each by `item`, which returns where it ended. Returns the position after `close`. */
+/** Reads comma-separated items and returns the position after `close`. `readItem` returns an item's end position. */
 function readItems(line: string, open: number, close: string, readItem: (start: number) => number): number {
   let at = skipSpace(line, open + 1);
   if (line[at] === close) return at + 1;
@@ -102,7 +99,6 @@ function readKey(line: string, at: number): { name: string; end: number } {
   return { name, end };
 }
 
-/** A number, true, false or null inside brackets. */
 function readScalar(line: string, at: number): JsonReadResult {
   const text = matchAt(BARE_TOKEN, line, at);
   const end = at + text.length;
@@ -114,10 +110,10 @@ function readScalar(line: string, at: number): JsonReadResult {
   throw usageError(`a string inside brackets must be quoted: write ${quoteTruncated(text)} with its quotes`, at);
 }
 
-/** @throws ConcordError USAGE */
+/** @throws ConcordError USAGE if the number overflows, or is an integer that would be rounded */
 function requireExactNumber(text: string, number: number, at: number): number {
   if (!Number.isFinite(number)) throw usageError('this number is too large: quote it to store it as a string', at);
-  // Of a fraction the last digits are not meant: programs write more of them than there are.
+  // Fractions may be rounded, because applications often print more digits than are significant.
   if (Number.isInteger(number) && !Number.isSafeInteger(number) && !isLossless(text, number))
     throw usageError(`${quoteTruncated(text)} would be rounded to ${number}: quote it to store it as a string`, at);
   return number;

@@ -1,45 +1,38 @@
 /**
- * A line into tokens, in both its forms: `word a b --flag v @n2` and `word(a, b) --flag v @n2`. Never throws: a line that breaks
- * off or goes wrong gives the tokens up to there and its problem, which is what completion needs.
+ * Splits a command line into tokens, in plain syntax (`cmd a b --flag v @n2`) or call syntax (`cmd(a, b) --flag v`).
+ * Never throws: an incomplete or invalid line yields the tokens so far and the error, as completion requires.
  */
 import { ConcordError } from '../../protocol/errors.js';
 import { readJson, readString } from './json.js';
 import { usageError } from './usage.js';
 
-/** One token. */
 export interface Token {
-  /** The characters as typed. */
+  /** The characters as typed, including any quotes or brackets. */
   readonly text: string;
   readonly start: number;
   readonly end: number;
-  /** `bare` text, a quoted `string`, or `brackets`: an object or array. */
+  /** `bare` is unquoted text, `string` is quoted text, and `brackets` is an object or array. */
   readonly form: 'bare' | 'string' | 'brackets';
-  /** What a string or brackets hold. */
   readonly value?: unknown;
 }
 
-/** A line as far as it could be read. */
 export interface LexedLine {
-  /** The first token, or null on an empty line. */
   readonly nameToken: Token | null;
-  /** True for `word(...)`. */
+  /** True for call syntax, as in `command(a, b)`. */
   readonly isCall: boolean;
-  /** What stands inside the parentheses; in the plain form everything after the word. */
+  /** The tokens inside the parentheses or, in plain syntax, all tokens after the command name. */
   readonly argumentTokens: readonly Token[];
-  /** What stands after the parentheses. */
   readonly trailingTokens: readonly Token[];
-  /** Where in a call the line stands: `closed` after its parenthesis; always `closed` in the plain form. */
+  /** In call syntax, what is expected next, or `closed` after the parenthesis. Always `closed` in plain syntax. */
   readonly state: 'closed' | 'item' | 'comma';
-  /** What is wrong, or null. */
   readonly error: ConcordError | null;
 }
 
-/** True for a line that asks for nothing: empty, or a comment, which starts with `#`. */
+/** True for an empty line or a `#` comment. */
 export function isBlankLine(line: string): boolean {
   return /^\s*(?:#|$)/.test(line);
 }
 
-/** Reads a line into tokens. */
 export function lex(line: string): LexedLine {
   const result: MutableLexedLine = {
     nameToken: null,
@@ -58,7 +51,6 @@ export function lex(line: string): LexedLine {
   return result;
 }
 
-/** A `Lexed` while it is being filled. */
 interface MutableLexedLine {
   nameToken: Token | null;
   isCall: boolean;
@@ -94,7 +86,7 @@ function scanLine(line: string, result: MutableLexedLine): void {
   }
 }
 
-/** Reads from the opening parenthesis and returns the position after the closing one. */
+/** Reads the argument list that opens at `open`, and returns the position after its closing parenthesis. */
 function scanCallArguments(line: string, open: number, result: MutableLexedLine): number {
   result.state = 'item';
   let at = skipSpace(line, open + 1);
@@ -121,7 +113,6 @@ function scanCallArguments(line: string, open: number, result: MutableLexedLine)
   }
 }
 
-/** The token at `at`; null when there is none. */
 function readToken(line: string, at: number, pattern: RegExp): Token | null {
   const first = line[at];
   if (first !== '"' && first !== '{' && first !== '[') return readBareToken(pattern, line, at);

@@ -1,21 +1,19 @@
-/** The limits of what is typed. */
+/** Limits on command-line input. */
 
-/** Most rows that a list may be asked for: what a node gives in one answer. */
+/** Maximum number of rows that a listing can request, which is what a node returns in one response. */
 export const COUNT_MAX = 500;
 
 export const DAY_MS = 86_400_000;
 
-/** For how long anything can be held, ms: what travels as 32 bits, 49 days. */
+/** Maximum hold time, about 49 days, because it is sent as a 32-bit integer. */
 export const DURATION_MS_MAX = 2 ** 32 - 1;
 
-/** For how long anything can be kept, ms. */
+/** Maximum for long durations such as retention periods and delays: 100 years. */
 export const SPAN_MS_MAX = 36_500 * DAY_MS;
 
-/** For how long anything can be waited for, ms: what a timer can hold, 24 days. */
+/** Maximum wait time, about 24 days, which is the limit of a Node.js timer. */
 export const WAIT_MS_MAX = 2 ** 31 - 1;
 
-/** Longest line of input, bytes. */
 export const LINE_BYTES_MAX = 1 << 20;
 
-/** Most permits that a semaphore can have. */
 export const SEMAPHORE_PERMITS_MAX = 2 ** 32 - 1;

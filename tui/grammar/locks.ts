@@ -1,4 +1,4 @@
-/** Names and modes of locks as they are typed. */
+/** Parses lock names and lock modes on a command line. */
 import type { LockMode } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../protocol/services/locks.js';
@@ -7,14 +7,12 @@ import { quoteTruncated, usageError } from './usage.js';
 
 const LOCKS_MAX = LOCK_SERVICE.limits.locks_per_request_max.value;
 
-/** The modes of a lock, each with a few words about it. */
 export const LOCK_MODE_HELP: Readonly<Record<LockMode, string>> = {
   x: 'exclusive: allows no other holder',
   u: 'update: allows shared holders, and can be converted to x',
   s: 'shared: allows other shared holders and one update holder',
 };
 
-/** The names in all of `tokens`. @throws ConcordError USAGE at what is wrong */
 export function readLockNames(tokens: readonly Token[]): readonly string[] {
   const names: string[] = [];
   for (const { text, start, form, value } of tokens) {
@@ -29,12 +27,10 @@ export function readLockNames(tokens: readonly Token[]): readonly string[] {
   return names;
 }
 
-/** The mode in a token. @throws ConcordError USAGE at the token */
 export function readLockMode(token: Token): LockMode {
   return parseLockMode(token.form === 'bare' ? token.text : '', token);
 }
 
-/** The modes in a token, with commas between them. @throws ConcordError USAGE at the token */
 export function readLockModes(token: Token): readonly LockMode[] {
   if (token.form !== 'bare') return [parseLockMode('', token)];
   return token.text.split(',').map((item) => parseLockMode(item, token));

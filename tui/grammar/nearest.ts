@@ -1,10 +1,9 @@
-/** Did you mean ...: the nearest of some names to one that was mistyped. */
+/** Finds the name that is closest to a mistyped one, for "did you mean" suggestions. */
 import { editDistance } from '../../protocol/edit-distance.js';
 
-/** Longer texts are nobody's mistyped name. */
+/** Longer input is not treated as a mistyped name. */
 const TYPO_LENGTH_MAX = 32;
 
-/** The one of `names` that `typed` was most likely meant to be, or undefined. */
 export function findClosestName(typed: string, names: readonly string[]): string | undefined {
   if (typed.length < 2 || typed.length > TYPO_LENGTH_MAX) return undefined;
   const lowerCase = typed.toLowerCase();

@@ -1,4 +1,4 @@
-/** A line into a command: word, arguments, flags, node. */
+/** Parses a command line into its command name, arguments, flags and target node. */
 
 import { blankPrefixCommand, blankTokens, isPrefixCommand } from './ahead.js';
 import { formatUsage } from './help.js';
@@ -26,11 +26,7 @@ import {
   resolveCommandName,
 } from './words.js';
 
-/**
- * The command that `line` asks for.
- * @throws ConcordError UNKNOWN_WORD, or USAGE; `details.position` is the character that is wrong, `details.suggestion` what was
- * perhaps meant, `details.usage` how the word is used
- */
+/** @throws ConcordError UNKNOWN_WORD or USAGE, with `position` and optional `suggestion` and `usage` details */
 export function parseCommand(line: string): ParsedCommand {
   if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
     throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes)`, 0);
@@ -52,11 +48,11 @@ export function parseCommand(line: string): ParsedCommand {
     notes: parts.dataTokens.flatMap(getValueWarnings),
     effect: getWorstEffect(spec, args),
   };
-  // The table's types say what the kinds in it read: readValue keeps that promise.
+  // The cast is safe because `readValue` returns the type that the command table declares for each kind.
   return command as unknown as ParsedCommand;
 }
 
-/** The command behind `name`, which has flags of its own: these may stand anywhere. */
+/** Parses the command that follows the prefix command `name`. The prefix command's flags can appear anywhere. */
 function parsePrefixed(name: CommandName, spec: CommandSpec, lexed: LexedLine, line: string): ParsedCommand {
   const usageLine = formatUsage(name);
   const flags: Record<string, unknown> = {};
@@ -76,32 +72,28 @@ function parsePrefixed(name: CommandName, spec: CommandSpec, lexed: LexedLine, l
   return { ...command, line, ahead: { word: name, flags } };
 }
 
-/** Nothing behind it is a flag. */
 function isEndOfFlags(token: Token | undefined): boolean {
   return token?.form === 'bare' && token.text === '--';
 }
 
-/** A shell's arguments as one line: each stays one token. */
+/** Joins shell arguments into one command line, quoting them as needed so that each remains one token. */
 export function joinShellArguments(args: readonly string[]): string {
   return args.map((arg, i) => (i === 0 || isSingleToken(arg) ? arg : JSON.stringify(arg))).join(' ');
 }
 
-/** True when `word` is one token by itself, so that it can stand in a line as it is. */
 function isSingleToken(arg: string): boolean {
   const { argumentTokens, error } = lex(`- ${arg}`);
   return error === null && argumentTokens.length === 1 && argumentTokens[0]?.text === arg;
 }
 
-/** The tokens of a command by their part in it. */
 interface ClassifiedTokens {
   readonly positionals: readonly Token[];
   readonly flags: Readonly<Record<string, unknown>>;
   readonly node: string | null;
-  /** The tokens that are any value: what is stored or sent. */
+  /** Tokens of the kind `value`, which are stored or sent as data. */
   readonly dataTokens: Token[];
 }
 
-/** Tells values, flags and the node apart. */
 function classifyTokens(lexed: LexedLine, spec: CommandSpec, usageLine: string): ClassifiedTokens {
   const misplaced = lexed.isCall ? lexed.argumentTokens.find(isFlag) : undefined;
   if (misplaced !== undefined)
@@ -121,7 +113,7 @@ function classifyTokens(lexed: LexedLine, spec: CommandSpec, usageLine: string):
   const isNode =
     last?.form === 'bare' &&
     NODE_TOKEN.test(last.text) &&
-    // Flags may stand behind it, unless it is a value that the word cannot do without.
+    // Flags can follow `@node`, unless the token is needed as a required argument.
     (lexed.isCall || last === tokens.at(-1) || positionals.length > countRequiredArguments(spec, flags));
   const node = isNode ? last.text.slice(1) : null;
   if (isNode) positionals.pop();
@@ -137,10 +129,8 @@ function classifyTokens(lexed: LexedLine, spec: CommandSpec, usageLine: string):
   };
 }
 
-/** How the last value names a node. */
 const NODE_TOKEN = /^@[A-Za-z0-9][A-Za-z0-9._-]{0,31}$/;
 
-/** How many values the word needs, given these flags. */
 function countRequiredArguments(spec: CommandSpec, flags: Readonly<Record<string, unknown>>): number {
   return spec.arguments.filter((item) => !canOmit(item, flags)).length;
 }
@@ -158,7 +148,7 @@ function isFlag(token: Token): boolean {
   return token.form === 'bare' && token.text.startsWith('--');
 }
 
-/** Reads the flag at `token` into `flags` and returns how many tokens its value took. */
+/** Parses the flag at `token` into `flags`, and returns the number of tokens that its value consumed. */
 function readFlag(
   token: Token,
   following: readonly Token[],
@@ -205,7 +195,6 @@ function readFlag(
   return isInline ? 0 : 1;
 }
 
-/** The part of a bare token from its character `from`. */
 function sliceToken(token: Token, from: number): Token {
   return { text: token.text.slice(from), start: token.start + from, end: token.end, form: 'bare' };
 }
@@ -229,7 +218,7 @@ function readArguments(
     } else if (token !== undefined) {
       parsed[argument.name] = readArgument(token, argument, spec);
       if (argument.kind === 'value') parts.dataTokens.push(token);
-      // Before anybody is asked for a yes.
+      // Check for the required follow-up argument here, before the user is asked to confirm the command.
       const needs = argument.choices?.[token.text]?.needs;
       if (needs !== undefined && positionals[used] === undefined)
         throw usageError(`${token.text} needs ${needs}`, end, { usage: usageLine });
@@ -262,7 +251,6 @@ function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: C
   }
 }
 
-/** What takes all tokens that are left. */
 function readVariadic(kind: ArgumentKind, rest: readonly Token[], end: number): unknown {
   if (kind === 'sides') return readPartitionSides(rest, end);
   if (kind === 'locks') return readLockNames(rest);
@@ -275,7 +263,6 @@ const RECEIPT_ARGUMENT = { name: 'receipt', help: '' };
 
 const EFFECTS_BY_SEVERITY: readonly CommandEffect[] = ['none', 'reads', 'changes', 'destroys'];
 
-/** The worst effect of the word and the choices made. */
 function getWorstEffect(spec: CommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
   const effects = spec.arguments.map(({ name, choices, effect = 'none' }) =>
     args[name] === undefined ? 'none' : (choices?.[String(args[name])]?.effect ?? effect),
@@ -286,7 +273,6 @@ function getWorstEffect(spec: CommandSpec, args: Readonly<Record<string, unknown
   );
 }
 
-/** The command in a line; null when it has none that makes sense. */
 export function tryParseCommand(line: string): ParsedCommand | null {
   try {
     return parseCommand(line);

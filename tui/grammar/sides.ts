@@ -1,15 +1,15 @@
-/** The two sides of a cut: `n1 | n2 n3`. */
+/** Parses the two sides of a network partition, as in `n1 | n2 n3`. */
 import { LIMITS } from '../../protocol/limits.js';
 import type { Token } from './lex.js';
 import { usageError } from './usage.js';
 
-/** The ids of the nodes on either side: at least one each, none twice. */
+/** Node IDs. Each side has at least one, and no ID occurs twice. */
 export interface PartitionSides {
   readonly left: readonly string[];
   readonly right: readonly string[];
 }
 
-/** Reads all of `tokens`, which end at `end`. @throws ConcordError USAGE at what is wrong */
+/** `end` is the position at which a missing token is reported. @throws ConcordError USAGE */
 export function readPartitionSides(tokens: readonly Token[], end: number): PartitionSides {
   const left: string[] = [];
   const right: string[] = [];
@@ -36,7 +36,7 @@ interface TokenFragment {
   readonly start: number;
 }
 
-/** A bar needs no spaces around it. */
+/** Splits a token at each `|`, which needs no surrounding spaces. */
 function splitAtSeparator(token: Token): TokenFragment[] {
   if (token.form === 'brackets') throw usageError('expected a node ID or a |', token.start);
   if (token.form === 'string') return [{ text: String(token.value), start: token.start }];

@@ -1,7 +1,7 @@
 /** The topics under which `help`, `concord --help` and the command reference list the commands. */
 import type { CommandName } from './words.js';
 
-/** Subcommands of `concord` that cannot be typed at its prompt. */
+/** Subcommands of `concord` that cannot be typed at its interactive prompt. */
 export const SHELL_ONLY_COMMANDS = [
   'with-lock',
   'doctor',

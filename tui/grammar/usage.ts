@@ -1,20 +1,16 @@
-/** The error of a line that could not be understood: what is wrong, at which character, and what was perhaps meant. */
+/** Errors for a command line that cannot be parsed, with the position of the problem and a suggestion. */
 import { ConcordError } from '../../protocol/errors.js';
 
-/** Facts about a line's error beyond its message. */
 export interface UsageErrorHints {
-  /** What was perhaps meant instead. */
   readonly suggestion?: string | undefined;
-  /** How the word is used. */
   readonly usage?: string | undefined;
 }
 
-/** A USAGE error at the character `position` of the line, counted from 0. */
+/** `position` is the zero-based index of the offending character in the line. */
 export function usageError(message: string, position: number, hints: UsageErrorHints = {}): ConcordError {
   return new ConcordError('USAGE', withSuggestion(message, hints.suggestion), { details: details(position, hints) });
 }
 
-/** An UNKNOWN_WORD error. */
 export function unknownCommandError(
   command: string,
   position: number,
@@ -31,12 +27,10 @@ export function unknownCommandError(
   });
 }
 
-/** `text` in quotes, cut where it is long. */
 export function quoteTruncated(text: string): string {
   return JSON.stringify(text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}…` : text);
 }
 
-/** Characters of a token that an error repeats. */
 const QUOTED_LENGTH_MAX = 40;
 
 function withSuggestion(message: string, suggestion: string | undefined): string {

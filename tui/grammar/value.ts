@@ -1,4 +1,4 @@
-/** Tokens into values by the kind that is wanted. */
+/** Converts tokens to the values of arguments and flags, according to their declared kind. */
 import { isAddress } from '../../protocol/address.js';
 import { type DeliveryReceipt, parseReceipt } from '../../protocol/delivery.js';
 import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
@@ -18,7 +18,6 @@ import { readPartitionSides } from './sides.js';
 import { quoteTruncated, usageError } from './usage.js';
 import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './word.js';
 
-/** The value of `token` as the argument or flag `wanted`. @throws ConcordError USAGE at the token */
 export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unknown {
   if ('keywords' in parameter && parameter.keywords?.includes(token.text)) return token.text;
   switch (parameter.kind) {
@@ -102,7 +101,6 @@ function readDelivery(token: Token): DeliveryReceipt {
   );
 }
 
-/** A queue and a value for it. @throws ConcordError USAGE */
 export function readMessage(queue: Token, body: Token): MessageArgument {
   return {
     queue: requireMaxLength(readText(queue, 'queue'), LIMITS.name_length_max, queue),
@@ -112,7 +110,6 @@ export function readMessage(queue: Token, body: Token): MessageArgument {
 
 const DURABILITIES: Readonly<Record<ArgumentKinds['durability'], null>> = { memory: null, quorum: null };
 
-/** A token that is JSON is that value, `hex:` are bytes, any other is itself as a string. */
 function readDataValue(token: Token): unknown {
   if (token.form !== 'bare') return token.value;
   const { text, start } = token;
@@ -123,7 +120,7 @@ function readDataValue(token: Token): unknown {
   return literal === undefined ? text : literal;
 }
 
-/** What has to be said of a value that may not be what was meant: `3.10` comes back as 3.1, and “a” with quotes that an editor has put there. */
+/** Warns about a value that may be unintended: `3.10` is stored as 3.1, and “a” with its typographic quotes. */
 export function getValueWarnings({ form, text }: Pick<Token, 'form' | 'text'>): string[] {
   if (form === 'bare' && TYPOGRAPHIC_QUOTE.test(text))
     return [
@@ -134,7 +131,6 @@ export function getValueWarnings({ form, text }: Pick<Token, 'form' | 'text'>): 
   return [`${text} is stored as the number ${number}; to store a string, quote it: "${text}"`];
 }
 
-/** Quotes as text programs make them of plain ones. */
 export const TYPOGRAPHIC_QUOTE = /^[“”„]/;
 
 function readHex(digits: string, start: number): Buffer {
@@ -202,13 +198,13 @@ function readDuration(token: Token, name: string, max_ms: number): number {
   return duration_ms;
 }
 
-/** The milliseconds of a duration as it is typed, or undefined. */
+/** Returns a duration such as `5s` in milliseconds, or undefined if it is invalid. */
 export function parseDuration(text: string): number | undefined {
-  // A command has no setting's name to imply the unit, so a plain number is rejected.
+  // Reject a number without a unit: unlike a setting's name, a command argument does not imply one.
   return /^(\d+[a-z]+|0)$/.test(text) ? parseQuantity(text, 'ms') : undefined;
 }
 
-/** The same of a time that is waited for: whoever says more waits for as long as anything can. */
+/** Parses a duration and caps it at `WAIT_MS_MAX`. Returns undefined if it is invalid. */
 export function parseWaitTime(text: string): number | undefined {
   const duration_ms = parseDuration(text);
   return duration_ms === undefined ? undefined : Math.min(duration_ms, WAIT_MS_MAX);

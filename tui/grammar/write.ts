@@ -1,7 +1,7 @@
-/** Values as text: the way they would be typed, so that what a reply shows can be given back as an argument. */
+/** Formats values in command-line syntax, so that a value from a reply can be pasted back as an argument. */
 import { readLiteral } from './json.js';
 
-/** `value` on one line, free of control characters. Bytes are `hex:00ff`; text that needs quotes has them. */
+/** Returns one line without control characters. Bytes become `hex:00ff`, and strings are quoted if necessary. */
 export function formatValue(value: unknown): string {
   if (Buffer.isBuffer(value)) return `hex:${value.toString('hex')}`;
   if (typeof value === 'string') return canOmitQuotes(value) ? value : escapeHidden(JSON.stringify(value));
@@ -22,11 +22,10 @@ export function toJson(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, toJson(item)]));
 }
 
-/** Characters that move the cursor, hide or reorder text: controls, line separators, direction marks, halves of pairs. Not the
- * joiner inside emoji. */
+/** Control characters, line separators, direction marks and lone surrogates, but not the emoji joiner. */
 const HIDDEN_CHARACTERS = /(?!\u200d)[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 
-/** `text` with hidden characters as \uXXXX: safe to show on any terminal. */
+/** Escapes invisible and control characters as \uXXXX, so that the text is safe to print on any terminal. */
 export function escapeHidden(text: string): string {
   return text.replace(HIDDEN_CHARACTERS, (hidden) => hidden.split('').map(escapeCodeUnit).join(''));
 }
@@ -35,7 +34,7 @@ function escapeCodeUnit(unit: string): string {
   return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
 
-/** True when `text` typed bare is the string `text`, in both forms of a command and at its end. */
+/** True if `text` parses as the same string without quotes, in plain and call syntax and at the end of a line. */
 function canOmitQuotes(text: string): boolean {
   return (
     /^[^\s,()[\]{}"'#@-][^\s,()]*$/.test(text) &&

@@ -1,10 +1,9 @@
-/** What the shell is told at the end. */
+/** The exit codes of `concord`. */
 import type { Reply } from '../session/reply.js';
 
-/** The exit codes of `concord`. Of several commands the highest holds: an outcome that is unknown must not be hidden by others. */
+/** If several commands run, the highest code wins, so that an unknown outcome is never hidden by other failures. */
 export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, interrupted: 130 } as const;
 
-/** The exit code of one reply. */
 export function exitCodeOf(reply: Reply): number {
   const { error } = reply;
   if (error === null) return reply.unwell ? EXIT.failed : EXIT.ok;

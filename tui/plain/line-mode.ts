@@ -1,4 +1,4 @@
-/** Runs lines of `concord`, from standard input or from the arguments: opens the cluster, runs the lines, and closes it. */
+/** Entry points of line mode: connect to the cluster, run commands from standard input or arguments, and disconnect. */
 import type { Readable } from 'node:stream';
 import { debounceSignal } from '../../protocol/signal-echoes.js';
 import type { FaultMode } from '../cluster/types.js';
@@ -14,21 +14,19 @@ import { splitLines } from './lines.js';
 import { runLines } from './run-lines.js';
 import { standardError, standardOutput } from './standard-streams.js';
 
-/** Runs the lines of standard input. Resolves with the exit code. */
 export function runStdin(options: GlobalOptions): Promise<number> {
   const handle = createClusterHandle(options);
-  // The nodes start before the first line has arrived.
+  // Start the local nodes without waiting for the first input line.
   handle.preconnect();
   const input = splitLines(process.stdin, LINE_BYTES_MAX);
   return runAndDisconnect(handle, input, options, { interactive: process.stdin.isTTY === true, input: null });
 }
 
-/** Runs these lines. The cluster is opened only if one of them needs it. */
+/** Runs the given command lines. Connects to the cluster only if a command needs it. */
 export function runCommandLines(lines: readonly string[], options: GlobalOptions): Promise<number> {
   return runAndDisconnect(createClusterHandle(options), lines, options, { interactive: false, input: process.stdin });
 }
 
-/** The terminal that the options ask for. If they ask for no faults its nodes take `faults`. */
 export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode): ClusterHandle {
   const { connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout, explicitTimeout } = options;
   const faultMode = faultModeOf(options) ?? defaultFaults;
@@ -70,7 +68,7 @@ async function runAndDisconnect(
   return code;
 }
 
-/** Where words read and write bytes. Bytes are not written among JSON objects, nor to a terminal, which might take them for commands. */
+/** Binary streams for commands. There is no output stream with `--json`, or if a TTY could interpret the bytes. */
 function createStreams({ json }: GlobalOptions, input: Readable | null): Pick<CommandContext, 'streams'> {
   let remaining = input;
   const take = () => {
@@ -84,7 +82,7 @@ function createStreams({ json }: GlobalOptions, input: Readable | null): Pick<Co
 
 const TERMINATION_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 
-/** Calls `listener` each time that a signal asks this process to end. Returns a function that stops this. */
+/** Calls `listener` on every termination signal. Returns a function that removes the listener. */
 export function onInterrupt(listener: () => void): () => void {
   const ignoresHangup = shouldOutliveTerminal();
   const notify = debounceSignal(listener);

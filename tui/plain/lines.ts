@@ -1,19 +1,19 @@
-/** The lines of a stream, each of a bounded length. */
+/** Splits a stream into lines of bounded length. */
 import { pipeline, type Readable, Transform } from 'node:stream';
 import { decodeUtf8Strictly, TextDecodingError, Utf8Transcoder } from '../../protocol/text.js';
 
 /**
- * The lines of `input`, without their ends (LF, CR LF, or CR alone); for one that is no text, the TextError that says so. Of a line longer than `bytes_max`
- * only the beginning is passed on, a little more than that long, so that whoever reads it sees that it is too long: it is neither
- * kept in memory nor dropped unseen.
+ * Yields each line without its terminator (LF, CRLF or CR), or a `TextDecodingError` if it is not valid text. A line
+ * longer than `bytes_max` is truncated to slightly more than that, so the reader can reject it and memory stays
+ * bounded.
  */
 export function splitLines(input: Readable, bytes_max: number): Readable {
   return pipeline(input, new LineSplitter(bytes_max), () => {
-    // Whoever reads the lines sees the error there.
+    // Errors surface on the returned stream.
   });
 }
 
-/** Passed on beyond the bound: a character cut in half must not make the rest fit. */
+/** Extra bytes kept beyond the limit, so that a line truncated in mid-character is still too long. */
 const SLACK_BYTES = 8;
 const LINE_FEED = 10;
 const CARRIAGE_RETURN = 13;
@@ -21,11 +21,10 @@ const CARRIAGE_RETURN = 13;
 class LineSplitter extends Transform {
   readonly #toUtf8 = new Utf8Transcoder();
   readonly #length_max: number;
-  /** Of the line that has not ended yet. */
   #parts: Buffer[] = [];
   #length = 0;
   #lineNumber = 1;
-  /** The last byte was a CR: an LF behind it ends no line. */
+  /** True if the last byte was a CR, in which case a following LF does not end another line. */
   #isAfterCr = false;
 
   constructor(bytes_max: number) {
@@ -49,7 +48,7 @@ class LineSplitter extends Transform {
     while (lfIndex !== -1 || crIndex !== -1) {
       const isLf = crIndex === -1 || (lfIndex !== -1 && lfIndex < crIndex);
       const at = isLf ? lfIndex : crIndex;
-      // The line has ended with its CR: whoever types waits for the answer, whatever follows.
+      // Skip the LF of a CRLF. The line was emitted at its CR, so that an interactive user gets a prompt reply.
       const isCrlfTail = isLf && this.#isAfterCr && at === start;
       if (!isCrlfTail) {
         this.#append(bytes.subarray(start, at));
@@ -73,7 +72,7 @@ class LineSplitter extends Transform {
 
   #emitLine(): void {
     const line = Buffer.concat(this.#parts);
-    // Cut off, it may end in half a character.
+    // Do not validate a truncated line, because it may end in the middle of a character.
     const isTruncated = line.length === this.#length_max;
     this.push(isTruncated ? line.toString() : decodeLine(line, this.#lineNumber));
     this.#parts = [];

@@ -1,16 +1,13 @@
-/** A stream that replies are written to, one after another, until its reader goes away or it takes no more. */
+/** Writes replies to a stream in order, until its reader closes it or a write fails. */
 import type { Writable } from 'node:stream';
 
-/** What could not be written, and why. */
 export interface FailedWrite {
   readonly error: Error;
   readonly text: string;
 }
 
-/** How a stream says that nobody reads it any more. */
 const READER_CLOSED_CODES: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
 
-/** Writes whole lines and waits until each was taken. */
 export class OutputWriter {
   readonly #stream: Writable;
   #closed = false;
@@ -22,27 +19,26 @@ export class OutputWriter {
     stream.on('error', (error) => this.#onError(error, ''));
   }
 
-  /** True when nothing more is written: nobody reads any more, or the stream has failed. */
+  /** True once the reader has closed the stream or a write has failed. Further writes are ignored. */
   get closed(): boolean {
     return this.#closed;
   }
 
-  /** True once anything has been written. */
   get hasWritten(): boolean {
     return this.#hasWritten;
   }
 
-  /** What the stream did not take; null while all is well, and when its reader has only seen enough (`| head`). */
+  /** The first failed write, or null if there was none or the reader merely closed the stream, as `| head` does. */
   get failedWrite(): FailedWrite | null {
     return this.#failedWrite;
   }
 
-  /** Writes `text` and the end of a line; nothing for ''. Resolves when it was taken, or `closed` is true. */
+  /** Writes `text` and a newline, or nothing for ''. Resolves when the write completes or fails. */
   writeLine(text: string): Promise<void> {
     return text === '' ? Promise.resolve() : this.write(`${text}\n`);
   }
 
-  /** Writes a text or bytes as they are. `told` is what is said of bytes that cannot be written. */
+  /** Writes `data` unchanged. If writing bytes fails, `describeBytes` supplies the text to report instead. */
   write(data: string | Uint8Array, describeBytes: () => string = () => ''): Promise<void> {
     if (this.#closed) return Promise.resolve();
     this.#hasWritten ||= data.length > 0;
@@ -54,7 +50,7 @@ export class OutputWriter {
     );
   }
 
-  /** The first error tells what has happened; others follow from it. */
+  /** Records only the first error, because later errors are its consequences. */
   #onError(error: Error, text: string): void {
     if (this.#closed) return;
     this.#closed = true;

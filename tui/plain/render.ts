@@ -1,11 +1,11 @@
-/** Replies as text: one renderer for each shape of result, and one object a line for programs. */
+/** Renders command replies as human-readable text, raw values or one JSON object per line. */
 import { type CommandName, getCommandDefinition } from '../grammar/words.js';
 import { escapeHidden, formatValue, toJson } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 import type { ResultFormat } from '../words/row.js';
 import { formatRecord, formatTableOrNone, type TableRow } from '../words/table.js';
 
-/** The reply as one JSON object on one line, its keys in a fixed order, bytes as {"$bytes": base64}. */
+/** Renders a reply as one line of JSON, with keys in a fixed order and bytes as {"$bytes": base64}. */
 export function renderJson(reply: Reply): string {
   const { unavailable, trace } = reply;
   const result = trace === undefined ? reply.result : { reply: reply.result, spans: trace.spans };
@@ -17,10 +17,7 @@ export function jsonFields({ command, ok, result, error, node, group, term, inde
   return { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms, found };
 }
 
-/**
- * The reply to the word `word` (null when the line has no word) as text for people: one line or a table, '' for nothing. Cells of more than `most`
- * letters are cut.
- */
+/** Renders a line, a table or ''. `command` is null if parsing failed. Truncates cells longer than `cell_max`. */
 export function renderText(reply: Reply, command: CommandName | null, cell_max?: number): string {
   const { error, result } = reply;
   if (error !== null)
@@ -29,7 +26,7 @@ export function renderText(reply: Reply, command: CommandName | null, cell_max?:
   return command === null ? formatValue(result) : getRenderer(command)(result, cell_max);
 }
 
-/** Values for a script: bytes as they are; text without quotes, and any other value as JSON, each on a line of its own. */
+/** For scripts: bytes are unchanged, strings are unquoted, and other values are JSON, one per line. */
 export function renderRaw(values: readonly unknown[]): Buffer {
   return Buffer.concat(
     values.map((value) =>
@@ -38,12 +35,11 @@ export function renderRaw(values: readonly unknown[]): Buffer {
   );
 }
 
-/** Values for a terminal: control characters, which it would obey, are escaped. */
 export function renderRawText(values: readonly unknown[]): string {
   return values.map((value) => (typeof value === 'string' ? escapeMultiline(value) : formatValue(value))).join('\n');
 }
 
-/** The proof of a reply: which node answered, for which group, where in its log, and how fast. '' when nothing of that is known. */
+/** Renders the node, Raft group, term, log index and latency of a reply. Returns '' if none is known. */
 export function renderMetadata({ node, group, term, index, ms }: Reply): string {
   const parts = [
     node,
@@ -61,14 +57,14 @@ const value: Renderer = (result) => formatValue(result);
 const renderRecord: Renderer = (result, cell_max) =>
   Array.isArray(result) ? renderRows(result, cell_max) : formatRecord(result as TableRow, cell_max);
 const renderRows: Renderer = (result, cell_max) => formatTableOrNone(result as readonly TableRow[], cell_max);
-/** Stored text for people: line ends and tabs stay, all other control characters are escaped. */
+/** Escapes all control characters except line breaks and tabs. */
 const escapeMultiline = (text: string) =>
   text
     .replace(/\n$/, '')
     .split(/(\r?\n|\t)/)
     .map((part, i) => (i % 2 === 0 ? escapeHidden(part) : part))
     .join('');
-/** The text in a result. null, whose content the command has written itself, is nothing. */
+/** Renders the `text` field of a result. A null result means that the command has already printed its content. */
 const text: Renderer = (result, cell_max) =>
   result === null
     ? ''
@@ -76,7 +72,6 @@ const text: Renderer = (result, cell_max) =>
       ? escapeMultiline((result as { readonly text: string }).text)
       : renderRecord(result, cell_max);
 
-/** Renderers by `shown` in the row of a word. */
 const RENDERERS: Readonly<Record<Extract<ResultFormat, string>, Renderer>> = {
   value,
   record: renderRecord,

@@ -1,4 +1,4 @@
-/** Line mode: commands one after another, a reply to each, and one exit code at the end. */
+/** The line mode loop: runs commands in sequence, prints each reply, and computes one exit code. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { TextDecodingError } from '../../protocol/text.js';
 import { isBlankLine } from '../grammar/lex.js';
@@ -16,27 +16,23 @@ import { EXIT, exitCodeOf } from './exit-code.js';
 import type { OutputWriter } from './output.js';
 import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from './render.js';
 
-/** How lines are run and answered. */
 export interface LineModeOptions {
-  /** The lines, one command each. */
   readonly lines: Iterable<string> | AsyncIterable<string | TextDecodingError>;
-  /** Replies, and nothing else. */
+  /** Receives only command replies. */
   readonly out: OutputWriter;
-  /** What is said to people: prompts, who answered. */
+  /** Receives prompts, errors and other messages for the user. */
   readonly notes: OutputWriter;
   readonly json: boolean;
-  /** `--raw` for all words that take it. */
+  /** Applies `--raw` to every command that supports it. */
   readonly raw: boolean;
-  /** End at the first command that fails. */
   readonly stopOnError: boolean;
-  /** Somebody sits there: prompt for lines, and let an interrupt end only the command that runs. */
+  /** If true, show a prompt, and let an interrupt cancel only the running command. */
   readonly interactive: boolean;
-  /** Say who answered, where, and how fast. */
   readonly showsMetadata: boolean;
-  /** Replies go to a terminal: what it would obey is made safe, and what people only look at is cut. */
+  /** True if replies go to a terminal, in which case control characters are escaped and long cells truncated. */
   readonly isTty: boolean;
   readonly context: CommandContext;
-  /** Calls back when the program is told to stop (Ctrl-C). Returns the way to stop listening. */
+  /** Registers a listener for interrupts such as Ctrl-C. Returns a function that removes it. */
   onInterrupt(listener: () => void): () => void;
 }
 
@@ -54,7 +50,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     stopReading();
   });
   const stopLockEvents = options.context.locks.onEvent((event) => {
-    // Somebody sits behind a prompt: the news get a line of their own, and the prompt comes again.
+    // If the prompt is displayed, print the lock event on its own line and then repeat the prompt.
     const isAtPrompt = options.interactive && running === null;
     void options.notes.write(
       `${isAtPrompt ? '\n' : ''}! ${escapeHidden(describeLockEvent(event))}\n${isAtPrompt ? PROMPT : ''}`,
@@ -70,7 +66,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
   try {
     for (;;) {
       if (options.interactive) await options.notes.write(PROMPT);
-      // One promise for each line: what a long-lived one is raced with would stay with it.
+      // Use a new promise for each line, because racing against a long-lived promise leaks memory.
       const stopped = new Promise<typeof STOPPED>((resolve) => {
         stopReading = () => resolve(STOPPED);
       });
@@ -81,7 +77,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       running = new AbortController();
       const command = parseLine(next.value, options);
       const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
-      // Any later text would corrupt the stream too.
+      // Send all later replies to standard error too, because any text would corrupt the binary stream.
       if (ownsOutput && !options.isTty) replyOutput = options.notes;
       const [toRun, runContext] = ownsOutput ? withOwnOutput(command, options, context) : [command, context];
       const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
@@ -98,13 +94,13 @@ export async function runLines(options: LineModeOptions): Promise<number> {
   } finally {
     stopListening();
     stopLockEvents();
-    // Not awaited: an input that is being waited for ends only with its next line.
+    // Not awaited, because an iterator that is waiting for input finishes only when its next line arrives.
     void lines.return?.()?.catch(() => {});
   }
   return code;
 }
 
-/** Gives standard output to a command, even with --json. The command gets none if that is a terminal or has text. */
+/** Lets a command write to standard output, even with `--json`, unless that is a terminal or already has text. */
 function withOwnOutput(
   command: ParsedCommand,
   { out, isTty }: LineModeOptions,
@@ -115,11 +111,10 @@ function withOwnOutput(
   return [{ ...command, flags } as ParsedCommand, { ...context, streams }];
 }
 
-/** One line of a terminal that is written again and again. */
 function createProgressLine(notes: OutputWriter): (text: string) => void {
   let width = 0;
   return (text) => {
-    // Whatever the terminal understands, blanks take away what was longer.
+    // Erase the previous text with spaces, which works on terminals without escape sequences.
     if (text !== '') void notes.write(`\r${text.padEnd(width)}`);
     else if (width > 0) void notes.write(`\r${' '.repeat(width)}\r`);
     width = text.length;
@@ -134,7 +129,6 @@ function toAsyncIterator(lines: LineModeOptions['lines']): AsyncIterator<string 
   return { next: async () => iterator.next() };
 }
 
-/** The command in a line, or the reply that says what is wrong with it. */
 function parseLine(line: string | TextDecodingError, options: LineModeOptions): ParsedCommand | Reply {
   if (typeof line !== 'string') {
     const { message, line: lineNumber, column } = line;
@@ -155,14 +149,14 @@ function parseLine(line: string | TextDecodingError, options: LineModeOptions): 
   }
 }
 
-/** Gives what was asked for to whoever reads, and what else there is to say to people: an error is no answer. */
+/** Prints the result to standard output. Notes, and errors except with `--json`, go to standard error. */
 async function printReply(reply: Reply, command: ParsedCommand | null, options: LineModeOptions): Promise<void> {
   const isJson = options.json || command?.flags.json === true;
   if (isJson) await options.out.writeLine(renderJson(reply));
   else if (reply.error !== null) await options.notes.writeLine(renderText(reply, null));
   else if (command !== null) await printResult(reply, command, options);
   if (reply.trace !== undefined && !isJson) {
-    // A script that wants the value alone gets nothing else.
+    // With `--raw`, keep the trace off standard output, so that a script gets only the value.
     const traceOutput = command?.flags.raw === true ? options.notes : options.out;
     for (const line of formatTrace(reply.trace)) await traceOutput.writeLine(escapeHidden(line));
   }

@@ -1,4 +1,4 @@
-/** Standard output and standard error of this process. Each is one Output, so that text which could not be written is reported at the end. */
+/** Shared writers for standard output and standard error, so that a failed write can be reported at exit. */
 import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Writable } from 'node:stream';
@@ -8,19 +8,17 @@ import { OutputWriter } from './output.js';
 let stdout: OutputWriter | undefined;
 let stderr: OutputWriter | undefined;
 
-/** For replies and reports. */
 export function standardOutput(): OutputWriter {
   stdout ??= new OutputWriter(withCompleteWrites(process.stdout));
   return stdout;
 }
 
-/** For messages to people. */
 export function standardError(): OutputWriter {
   stderr ??= new OutputWriter(withCompleteWrites(process.stderr));
   return stderr;
 }
 
-/** The exit code. `code`: that of the work. Output that could not be written is a failure too, and its last text goes to standard error. */
+/** Returns `code`, raised to a failure if standard output could not be written. The lost text goes to stderr. */
 export async function finishOutput(code: number): Promise<number> {
   if (stdout === undefined) return code;
   // Wait until all earlier output is written.
@@ -33,7 +31,7 @@ export async function finishOutput(code: number): Promise<number> {
   return Math.max(code, EXIT.failed);
 }
 
-/** A disk that is nearly full takes only part of the text. The streams of Node for files drop the rest and report nothing, so write until all is taken. */
+/** Retries short writes, because Node's file streams silently drop the rest when the disk is nearly full. */
 function withCompleteWrites(stream: NodeJS.WriteStream): Writable {
   if (stream instanceof Socket) return stream;
   const { fd } = stream as { readonly fd: number };

@@ -1,14 +1,12 @@
-/** Which node has which key of the cache, and how: put together from what the caches of all nodes tell. Pure. */
+/** Merges the cache reports of all nodes into the state of each key on each node. Pure. */
 import type { CacheLine } from '../../protocol/node-state.js';
 import { isLive, sortedNodes } from './selectors.js';
 import type { ScreenState } from './state.js';
 
-/** A key as the caches of the nodes have it. */
 export interface CacheKeyView {
   readonly key: string;
-  /** By node; a node that is not there had no part in it lately. */
+  /** Keyed by node ID. A node without an entry has not used the key recently. */
   readonly copies: ReadonlyMap<string, { readonly state: CacheLine['state']; readonly at: number }>;
-  /** When it changed last, and what did that. */
   readonly at: number;
   readonly last: string;
 }
@@ -18,7 +16,6 @@ interface CacheLineChange extends CacheLine {
   readonly at: number;
 }
 
-/** The keys that changed lately, newest first. */
 export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
   const keys = new Map<string, CacheLineChange[]>();
   for (const node of sortedNodes(state)) {
@@ -37,18 +34,18 @@ function toKeyView(key: string, changes: readonly CacheLineChange[]): CacheKeyVi
   return { key, copies, at: Math.max(...changes.map(({ at }) => at)), last: describeLastAccess(changes) };
 }
 
-/** I is only what another node has made stale: one that gave its copy back by itself has no part in the key any more. */
+/** State I counts as a copy only if another node invalidated it, not if the node relinquished the key itself. */
 function isCopy({ state, cause }: CacheLineChange): boolean {
   return state !== 'I' || cause === 'invalidate';
 }
 
-/** Who read or wrote it last, and what that means for the others. */
+/** Describes which node last read or wrote the key, and which copies that invalidated. */
 function describeLastAccess(changes: readonly CacheLineChange[]): string {
   const newest = changes.toSorted((a, b) => b.version - a.version || b.at - a.at);
   const invalidated = changes.filter((change) => change.state === 'I' && isCopy(change)).map(({ node }) => node);
   const writer = newest.find(({ state }) => state === 'M' || state === 'E');
   if (writer !== undefined) {
-    // What is written is M, and E only once the log has it: a node that has got E to write has written nothing, its write was refused.
+    // A written key is in state M, and in E only after a flush. Otherwise E means a read or a rejected write.
     const hasWritten = writer.state === 'M' || writer.cause === 'flush';
     const description = `${hasWritten ? 'written' : 'read'} by ${writer.node}`;
     return invalidated.length === 0 ? description : `${description}, invalid on ${invalidated.join(' ')}`;

@@ -1,4 +1,4 @@
-/** What a running command works with: the cluster, the keeper of local nodes, its time limit and its cancellation. */
+/** What a running CLI command can use: the cluster, the supervisor of local nodes, a timeout and cancellation. */
 import type { Readable } from 'node:stream';
 import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -12,51 +12,45 @@ import type { SecretTemplate } from './login.js';
 import type { OwnLocks } from './own-locks.js';
 import { AUTO, type TargetSelection } from './view.js';
 
-/** A command that takes longer than this says what it waits for, ms. */
+/** After this delay, a blocked command reports what it is waiting for. */
 const WAIT_NOTICE_DELAY_MS = 250;
 
-/** The surroundings of all commands of a terminal. */
+/** The dependencies that all commands of one CLI or TUI process share. */
 export interface CommandContext {
-  /** Resolves when the cluster can be asked. @throws ConcordError when it cannot be reached or started */
+  /** Resolves when the cluster is connected. @throws ConcordError if it cannot be reached or started */
   cluster(): Promise<Cluster>;
-  /** The keeper of the local nodes, or null when they were not started from here. @throws ConcordError */
+  /** Resolves with the supervisor of the local nodes; null for a remote cluster. @throws ConcordError */
   supervisor(): Promise<Supervisor | null>;
   readonly view: TargetSelection;
-  /** What secrets of new users have in common with the one that this terminal has shown; null, or left out, where nobody asks for one. */
+  /** The TLS name and root that new users' secrets inherit. null or absent if authentication is disabled. */
   readonly secretTemplate?: SecretTemplate | null;
-  /** The locks that this terminal holds. */
   readonly locks: OwnLocks;
-  /** Hears what a long command is doing, one line at a time. */
+  /** Receives progress messages of a long command, one line at a time. */
   readonly onProgress?: (text: string) => void;
-  /** Hears numbers that change all the time: each text replaces the one before, and '' removes the last. */
+  /** Receives live counters. Each text replaces the previous one, and '' clears the display. */
   readonly onMeter?: (text: string) => void;
-  /** The groups of a cluster that is not there any more; absent where it is. */
+  /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */
   readonly groups?: () => GroupDirectory;
-  /** What the screen has been told, as a file; absent where there is no screen. */
+  /** Returns the TUI's history as a recording file. Absent outside the TUI. */
   readonly exportRecording?: () => Buffer;
-  /** Absent where commands have neither standard input nor output, as on the screen. */
+  /** Absent if commands have no standard input or output, as in the TUI. */
   readonly streams?: RawStreams;
   readonly options: {
-    /** Time limit of a command without --timeout, ms. */
     readonly timeout_ms: number;
-    /** Time limit even of commands that have a longer one of their own, ms. When absent, these take the time that they need. */
+    /** A timeout that also limits commands which have a longer one of their own. If absent, their own applies. */
     readonly explicit_timeout_ms?: number;
-    /** Refuse what changes anything. */
     readonly readonly: boolean;
   };
 }
 
-/** The groups of a cluster, and where names live. */
 export type GroupDirectory = Pick<Cluster, 'groups' | 'groupOf'>;
 
-/** Standard input and output, for bytes as they are. */
 export interface RawStreams {
-  /** Standard input, for the first caller. null: it was given to another command, or the commands themselves come from it. */
+  /** Returns stdin to the first caller. null if another command has taken it, or if commands are read from it. */
   input(): Readable | null;
-  /** Standard output; null where only replies may be written to it. */
+  /** Standard output for raw bytes; null if only replies may be written to it. */
   readonly output: {
     write(bytes: Uint8Array): Promise<void>;
-    /** True when nobody reads the output any more. */
     readonly closed: boolean;
   } | null;
 }
@@ -67,7 +61,7 @@ export interface UnavailableParts {
   readonly nodes: readonly string[];
 }
 
-/** What a command answers: its result, and facts of the receipt for the reply. */
+/** A CLI command's result, plus the response metadata that goes into its `Reply`. */
 export interface CommandOutcome<R = unknown> {
   readonly result: R;
   readonly node?: string;
@@ -81,14 +75,13 @@ export interface CommandOutcome<R = unknown> {
   readonly notes?: readonly string[];
 }
 
-/** The answer with `result`, and with the facts of the receipt. */
 export function outcomeOf<R>(receipt: Receipt, result: R): CommandOutcome<R> {
   const { node, group, term, index, ms } = receipt;
-  // What a node answers for itself belongs to no group, and has no index in a log.
+  // A node's response about itself has no Raft group and no log index.
   return group === '' ? { result, node, ms } : { result, node, group, term, index, ms };
 }
 
-/** The value that a call of the library gives, and the last receipt that it heard meanwhile: undefined when it asked nobody. */
+/** Runs a library call, and returns its value and last response metadata (undefined if it sent no request). */
 export async function captureReceipt<T>(
   options: CallOptions,
   run: (options: CallOptions) => Promise<T>,
@@ -101,7 +94,7 @@ export async function captureReceipt<T>(
   return { value, receipt: last };
 }
 
-/** The answer whose result is the value that a call of the library gives. `group` is that of the answer when the call asked nobody. */
+/** Runs a library call, and wraps its value as an outcome. `group` is used if the call sent no request. */
 export async function runForOutcome<R>(
   group: string,
   options: CallOptions,
@@ -111,7 +104,7 @@ export async function runForOutcome<R>(
   return receipt === undefined ? { result: value, group } : outcomeOf(receipt, value);
 }
 
-/** The value that a call of the library gives, and `answer`, which makes an answer with the receipt of that call. */
+/** Runs a library call. Returns its value, and `toOutcome`, which adds the call's response metadata to a result. */
 export async function runWithReceipt<T>(
   call: CommandCall,
   run: (options: CallOptions, cluster: Cluster) => Promise<T>,
@@ -121,28 +114,25 @@ export async function runWithReceipt<T>(
   return { entry: value, toOutcome: (result) => (receipt === undefined ? { result } : outcomeOf(receipt, result)) };
 }
 
-/** What any command may say besides its own arguments. */
+/** The parts that every parsed command has, in addition to its own arguments. */
 export interface CommandBasics {
-  /** The node that the command names. */
   readonly node: string | null;
   readonly line: string;
   readonly flags: { readonly timeout?: number; readonly json?: true; readonly fence?: Fence };
 }
 
-/** One run of a command. */
+/** One execution of a CLI command. */
 export class CommandCall {
   readonly view: TargetSelection;
   readonly locks: OwnLocks;
-  /** As in Context. */
+  /** The TLS name and root that new users' secrets inherit; null if authentication is disabled. */
   readonly secretTemplate: SecretTemplate | null;
   readonly #command: CommandBasics;
   readonly #context: CommandContext;
   readonly #signal: AbortSignal;
-  /** What `help` says of a word, or of all. */
   readonly getHelp: (commandName: string | undefined) => object;
-  /** The line as typed. */
   readonly line: string;
-  /** Notes where the time of the command goes, and what that came to. Absent for a command that nobody traces. */
+  /** Records the command's spans, which `traceReport` then summarizes. Undefined unless the command is traced. */
   trace: Trace | undefined;
   traceReport: TraceReport | undefined;
   #lastProgress = '';
@@ -163,29 +153,27 @@ export class CommandCall {
     this.#signal = signal;
   }
 
-  /** The limit that --timeout sets, ms; undefined without it. */
+  /** The value of `--timeout`, or undefined if it was not given. */
   get explicit_timeout_ms(): number | undefined {
     return this.#command.flags.timeout ?? this.#context.options.explicit_timeout_ms;
   }
 
-  /** Time limit, ms. */
   get timeout_ms(): number {
     return this.explicit_timeout_ms ?? this.#context.options.timeout_ms;
   }
 
-  /** The node that was asked for, by the command or by `use`; else undefined. */
+  /** The node that was selected with `@` or by `use`, if any. */
   get node(): string | undefined {
     return this.namedNode ?? (this.view.use === AUTO ? undefined : this.view.use);
   }
 
-  /** Tells people what the command is doing. */
   reportProgress(text: string): void {
     if (text === this.#lastProgress) return;
     this.#lastProgress = text;
     this.#context.onProgress?.(text);
   }
 
-  /** Resolves as `taking` does. If that takes a while and the command may wait, people are told `text`: what it waits for. */
+  /** Awaits `promise`. If the command may wait and is still pending after a short delay, reports `text`. */
   async withWaitNotice<T>(text: string, wait_ms: number, promise: Promise<T>): Promise<T> {
     const timer = wait_ms > 0 ? setTimeout(() => this.reportProgress(text), WAIT_NOTICE_DELAY_MS) : undefined;
     try {
@@ -195,34 +183,32 @@ export class CommandCall {
     }
   }
 
-  /** Tells people numbers that change all the time. */
   updateMeter(text: string): void {
     this.#context.onMeter?.(text);
   }
 
-  /** Standard input, for the first caller; null where there is none for commands. */
+  /** Returns standard input to the first caller; null if it is not available to commands. */
   takeInput(): Readable | null {
     return this.#context.streams?.input() ?? null;
   }
 
-  /** Standard output, for bytes; null where only replies may be written to it. */
+  /** Standard output for raw bytes; null if only replies may be written to it. */
   get output(): RawStreams['output'] {
     return this.#command.flags.json === true ? null : (this.#context.streams?.output ?? null);
   }
 
-  /** The cluster. @throws ConcordError also UNKNOWN_NODE when the command names a node that is none */
+  /** @throws ConcordError if connecting fails, or UNKNOWN_NODE if the command names an unknown node */
   async cluster(): Promise<Cluster> {
     const cluster = await this.abortable(this.#context.cluster(), true);
     if (this.#command.node !== null) requireNode(this.#command.node, cluster.members);
     return cluster;
   }
 
-  /** The groups of the cluster, also of one that is not there any more. @throws ConcordError */
+  /** Returns the Raft groups of the live or recorded cluster. @throws ConcordError */
   async groups(): Promise<GroupDirectory> {
     return this.#context.groups?.() ?? this.cluster();
   }
 
-  /** What the screen has been told, as a file. @throws ConcordError USAGE where there is no screen */
   exportRecording(): Buffer {
     const bytes = this.#context.exportRecording?.();
     if (bytes !== undefined) return bytes;
@@ -232,28 +218,26 @@ export class CommandCall {
     );
   }
 
-  /** Waits until a new cluster has started for the first time. */
   async awaitBootstrap(): Promise<void> {
     const supervisor = await this.supervisor();
-    // While no node runs there is nobody to ask.
+    // Do not wait if no local node is running or starting.
     if (supervisor?.nodes.every(({ state }) => state !== 'running' && state !== 'starting')) return;
     const onSlow = () => this.reportProgress('waiting for the new cluster to elect its first leader');
-    // The command that needs the cluster reports why it cannot be reached.
+    // A connection error is ignored here, because the command that needs the cluster reports it.
     const cluster = await this.cluster().catch(() => undefined);
     if (cluster !== undefined) await this.abortable(waitForBootstrap(cluster, onSlow, this.#signal), true);
   }
 
-  /** The keeper, or null. */
   supervisor(): Promise<Supervisor | null> {
     return this.abortable(this.#context.supervisor(), true);
   }
 
-  /** The node that the command itself names with @; else undefined. */
+  /** The node that the command names with `@`, if any. */
   get namedNode(): string | undefined {
     return this.#command.node ?? undefined;
   }
 
-  /** Options for a call of the client library that asks `node`, or any node. `more_ms` is added to the time limit. */
+  /** Returns options for a library call to `node`, or to any node. `extra_ms` is added to the timeout. */
   callOptions(node: string | undefined, extra_ms = 0): CallOptions {
     const { fence } = this.#command.flags;
     return {
@@ -265,7 +249,7 @@ export class CommandCall {
     };
   }
 
-  /** Resolves as `promise` does, or fails with CANCELLED as soon as the command is given up. `definite`: nothing has happened then. */
+  /** Awaits `promise`, or throws CANCELLED on abort. `definite` means that a cancelled command had no effect. */
   async abortable<T>(promise: Promise<T>, definite: boolean): Promise<T> {
     const signal = this.#signal;
     const cancelledError = () => new ConcordError('CANCELLED', 'the command was cancelled', { definite });
@@ -297,7 +281,7 @@ export function requireNode(id: string, nodes: readonly { readonly id: string }[
   });
 }
 
-/** The group that `name` is or lives in. @throws ConcordError NO_SUCH_GROUP */
+/** Returns `name` if it is a Raft group, or else the group that stores it. @throws ConcordError NO_SUCH_GROUP */
 export async function resolveGroup(name: string, call: CommandCall): Promise<string> {
   const directory = await call.groups();
   const { groups } = directory;
@@ -308,7 +292,7 @@ export async function resolveGroup(name: string, call: CommandCall): Promise<str
   });
 }
 
-/** The group `named`, or else the one in focus: while nobody chose any, that of the queue `default`. */
+/** Returns the Raft group for `name`, or else the focused group, by default that of the queue `default`. */
 export async function resolveGroupOrFocus(name: string | undefined, call: CommandCall): Promise<string> {
   const { focus } = call.view;
   if (name !== undefined) return resolveGroup(name, call);

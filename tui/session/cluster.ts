@@ -1,4 +1,4 @@
-/** How news change what is known of the nodes: pure steps from observations and from the keeper's list. */
+/** Pure reducers that update the TUI's view of the nodes from observations and the supervisor's process list. */
 
 import type { Observation } from '../../protocol/client/types.js';
 import type { GroupState, NodeStateDelta } from '../../protocol/node-state.js';
@@ -8,10 +8,9 @@ import { type NodeView, type ReplicaView, SCREEN_LIMITS } from './state.js';
 
 type NodeViews = Readonly<Record<string, NodeView>>;
 
-/** Who was dialled before it listened tells so for up to this long after its process runs, ms. */
+/** For this long after a node's process starts, `down` can stem from an attempt made before the node listened. */
 const STARTUP_GRACE_MS = 1000;
 
-/** The nodes after news of one of them. */
 export function applyObservation(nodes: NodeViews, observation: Observation, at: number): NodeViews {
   const node = ownValue(nodes, observation.node);
   if (!node && Object.keys(nodes).length >= SCREEN_LIMITS.nodes_max) return nodes;
@@ -23,7 +22,7 @@ export function applyObservation(nodes: NodeViews, observation: Observation, at:
   return observation.kind === 'status' ? markOvertaken(synced, observation.node, at) : synced;
 }
 
-/** The nodes after a new list of processes. Local nodes come first into view here, before they can be reached. */
+/** Applies the supervisor's process list. Local nodes first appear here, before they are reachable. */
 export function applyProcessList(nodes: NodeViews, localNodes: readonly LocalNode[], at: number): NodeViews {
   const next: Record<string, NodeView> = {};
   for (const [id, node] of Object.entries(nodes)) next[id] = { ...node, process: null };
@@ -32,7 +31,7 @@ export function applyProcessList(nodes: NodeViews, localNodes: readonly LocalNod
     const before = ownValue(nodes, local.id)?.process;
     const since = before?.state === local.state && before.pid === local.pid ? before.since : at;
     const process = { state: local.state, pid: local.pid, reason: local.reason, since };
-    // That the one before it could not be reached says nothing of a process that runs from now on.
+    // That the previous process was unreachable does not imply that the newly started one is.
     const hasRestarted = known.link === 'down' && process.state === 'running' && since === at;
     next[local.id] = { ...known, address: local.address, process, link: hasRestarted ? 'unknown' : known.link };
   }
@@ -76,7 +75,7 @@ function isJustStarted({ process }: NodeView, at: number): boolean {
   return process?.state === 'running' && at - process.since < STARTUP_GRACE_MS;
 }
 
-/** Repeated tries to reach a node that is down are one absence: its beginning stays. */
+/** Keeps `linkSince` if the link state is unchanged, so that repeated failed attempts count as one outage. */
 function withLink(node: NodeView, address: string, link: 'up' | 'down', reason: string, at: number): NodeView {
   const linkSince = node.link === link ? node.linkSince : at;
   return { ...node, address: address || node.address, link, linkSince, reason };
@@ -101,12 +100,12 @@ function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean
 
 function toReplicaView(group: GroupState, before: ReplicaView | undefined, at: number): ReplicaView {
   const since = at - group.since_ms;
-  // Of one that is seen for the first time nobody knows since when: at most since it has its role.
+  // For a replica seen for the first time, assume that it has had no leader since it took its role.
   const alone = before === undefined ? since : (before.alone ?? at);
   return { ...group, since, alone: group.leader === '' ? alone : null };
 }
 
-/** Members that a node names come into view although nothing was heard of them yet; what nobody knows of any more goes out of it. */
+/** Adds members that any node lists, even before they report, and removes nodes that are no longer known. */
 function syncMembers(nodes: NodeViews, at: number): NodeViews {
   const listed = new Map(
     Object.values(nodes).flatMap(({ told }) => (told.members ?? []).map(({ id, address }) => [id, address] as const)),
@@ -120,7 +119,7 @@ function syncMembers(nodes: NodeViews, at: number): NodeViews {
   return next;
 }
 
-/** Notes which nodes others have gone past. Whoever spoke just now begins anew: what it says is what it has. */
+/** Marks the nodes that are behind `reporter`. The reporter's own mark is reset, because its state is fresh. */
 function markOvertaken(nodes: NodeViews, reporter: string, at: number): NodeViews {
   const reporterView = ownValue(nodes, reporter);
   if (reporterView === undefined) return nodes;
@@ -134,7 +133,7 @@ function markOvertaken(nodes: NodeViews, reporter: string, at: number): NodeView
   return { ...next, [reporter]: { ...reporterView, overtaken: isBehind ? at : null } };
 }
 
-/** True when `one` has something newer of a group than `other`. */
+/** True if `node` has a higher commit index or term than `other` in any Raft group. */
 function isAhead(node: NodeView, other: NodeView): boolean {
   for (const id in node.groups) {
     const replica = node.groups[id];

@@ -1,4 +1,4 @@
-/** What happened, in sentences: the lines of the feed, derived from two states of the screen that follow each other. */
+/** Derives the entries of the TUI's event log by comparing two consecutive screen states. */
 import { ownValue } from '../../protocol/records.js';
 import { compareNames, formatList } from '../names.js';
 import { formatDuration, formatSize, pluralize } from '../spelling.js';
@@ -19,7 +19,6 @@ import {
 } from './state.js';
 import type { ActionTime } from './store.js';
 
-/** All that changed between two states. */
 export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return [
     ...sortedNodes(after).flatMap((node) => nodeEvents(ownValue(before.nodes, node.id), node)),
@@ -43,13 +42,11 @@ function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
   ];
 }
 
-/** A process that ended before it ever answered. */
 function startFailureEvents(old: NodeView | undefined, { id, heard, process }: NodeView): NewEvent[] {
   if (heard !== null || process?.state !== 'failed' || old?.process?.state === 'failed') return [];
   return [createEvent('down', `${id} failed to start: ${process.reason || 'process exited unexpectedly'}`)];
 }
 
-/** Who was told to leave, who has left, and who has come. */
 function departureEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   const leaving = sortedNodes(after).filter(({ id }) => isLeaving(after, id) && !isLeaving(before, id));
   const left = sortedNodes(before).filter(({ id }) => ownValue(after.nodes, id) === undefined);
@@ -61,7 +58,7 @@ function departureEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   ];
 }
 
-/** Groups that another node leads than before, unless that is told with the node that went away or came back; and the first leaders of all. */
+/** Reports the initial election, and later leader changes that no outage event covers. */
 function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.leaders === after.leaders) return [];
   const groups = selectGroups(after);
@@ -69,9 +66,9 @@ function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (!hasAllLeaders(before.leaders)) {
     return hasAllLeaders(after.leaders) ? [createEvent('up', `all ${groups.length} groups have a leader`)] : [];
   }
-  // At the start leaders are spread over the nodes.
+  // Ignore the rebalancing of leaders just after startup.
   if (after.now - after.began < REBALANCE_MS) return [];
-  // What a node led that went, and what one leads that came back, is told with that.
+  // Leader changes to or from a node with an outage are reported in that outage's event.
   const hasOutage = (id: string) =>
     ownValue(before.outages, id) !== undefined || ownValue(after.outages, id) !== undefined;
   const moved = groups.filter(({ id, leader }) => {
@@ -83,10 +80,8 @@ function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return [{ ...createEvent('leader', describeLeaderChanges(leads)), cause: 'leaders', leads }];
 }
 
-/** How long that may take, ms. */
 const REBALANCE_MS = 10_000;
 
-/** Who has begun to wait for a lock that this terminal holds. */
 function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.nodes === after.nodes || !selectLocks(after).some(({ waiting }) => waiting > 0)) return [];
   const known = new Map(selectLocks(before).map((lock) => [lock.name, lock]));
@@ -113,7 +108,7 @@ function diskSpaceEvents(old: NodeView | undefined, { id, told }: NodeView): New
   return [createEvent('warn', `the disk of ${id} is ${description}`)];
 }
 
-/** By one command faults come and go on several nodes: what that came to is told once a second at most. */
+/** One command can change faults on several nodes, so only the net result is reported, once per tick. */
 function faultEvents({ faults: previous }: ScreenState, { faults: current }: ScreenState): NewEvent[] {
   if (previous === current) return [];
   return [
@@ -123,7 +118,7 @@ function faultEvents({ faults: previous }: ScreenState, { faults: current }: Scr
   ];
 }
 
-/** All faults that are on, but for what cuts a node off: that is told with the node. */
+/** Describes all active faults, except partitions that isolate a node: its outage event reports those. */
 export function describeAllFaults(state: ScreenState): string {
   const nodes = sortedNodes(state);
   const isolated = new Set(nodes.filter((node) => isPartitioned(state, node)).map(({ id }) => id));
@@ -144,7 +139,6 @@ function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEve
   return [{ ...createEvent('warn', describeRepair(id, current)), cause: `repair ${id}` }];
 }
 
-/** Replicas that a software fault has stopped, or that have resumed. */
 function replicaStopEvents(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[] {
   return Object.entries(groups).flatMap(([group, { stopped }]) => {
     const wasStopped = old?.groups[group]?.stopped !== undefined;
@@ -156,7 +150,7 @@ function replicaStopEvents(old: NodeView | undefined, { id, groups }: NodeView):
   });
 }
 
-/** Groups of which a node gets a copy in place of entries that the others have no more. What was over before this terminal came is no news. */
+/** Reports snapshots that a node receives. An installation that ended before the TUI connected is ignored. */
 function snapshotEvents(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[] {
   const known = old?.groups ?? {};
   const ids = Object.keys(groups);
@@ -178,10 +172,9 @@ function snapshotEvents(old: NodeView | undefined, { id, groups }: NodeView): Ne
   return [{ ...createEvent('process', text), cause }];
 }
 
-/** What has the same cause belongs together for so long, ms. */
 const MERGE_WINDOW_MS = 3000;
 
-/** The feed with another event, or with the one that has the same cause told anew. `id`: its number, should it get one. */
+/** Appends `event` to the event log with the number `id`, or updates a recent event that has the same cause. */
 export function appendEvent(
   events: readonly LoggedEvent[],
   event: NewEvent,
@@ -206,7 +199,7 @@ export function appendEvent(
   return events.map((other) => (other === existing ? next : other));
 }
 
-/** Who has come to lead which group: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */
+/** Describes leader changes: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */
 function describeLeaderChanges(leads: Readonly<Record<string, string>>): string {
   const groups = Object.keys(leads);
   const leaders = [...new Set(Object.values(leads))].sort(compareNames);

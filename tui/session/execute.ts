@@ -1,4 +1,4 @@
-/** Runs a line of the terminal and answers with a reply, whatever happens. Screen, line mode and batches run their commands here. */
+/** Executes command lines for the TUI, line mode and batch files. Every line yields a reply, even on error. */
 import { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
 import { redactSecrets, redactSecretsDeep } from '../../protocol/secret-text.js';
 import { needsConfirmation } from '../grammar/confirm.js';
@@ -12,7 +12,7 @@ import type { Reply } from './reply.js';
 import { rawValuesOf } from './sentences.js';
 import { withStoredNames } from './stored-names.js';
 
-/** Runs one line. Never rejects: errors are in the reply. An aborted signal gives the command up. */
+/** Parses and runs one line. Never rejects: errors are in the reply. Aborting `signal` cancels the command. */
 export async function executeLine(line: string, context: CommandContext, signal: AbortSignal): Promise<Reply> {
   let command: ParsedCommand;
   try {
@@ -23,7 +23,7 @@ export async function executeLine(line: string, context: CommandContext, signal:
   return executeCommand(command, context, signal);
 }
 
-/** Runs a command that is parsed already. Never rejects. */
+/** Runs a parsed command. Never rejects. */
 export async function executeCommand(
   command: ParsedCommand,
   context: CommandContext,
@@ -44,7 +44,7 @@ export async function executeCommand(
       ahead === undefined
         ? await invoke()
         : await getCommandDefinition(ahead.word).run({ arguments: { command: invoke }, flags: ahead.flags }, call);
-    // A script that asks for the value alone can only learn from the exit code that there is none.
+    // With `--raw`, only the exit code can show a script that there is no value.
     const hasNoValue = rawValuesOf(command, outcome)?.length === 0;
     const reply = successReply(command.line, hasNoValue ? { ...outcome, unwell: true } : outcome, elapsed());
     return attachCommand(command, { ...reply, ...traceField() });
@@ -53,13 +53,12 @@ export async function executeCommand(
   }
 }
 
-/** The reply with its command. Notes on the command come before those on the answer. */
+/** Attaches the parsed command to the reply. The command's notes precede those of the result. */
 function attachCommand(command: ParsedCommand, reply: Reply): Reply {
   const notes = [...command.notes, ...(reply.notes ?? [])];
   return { ...reply, parsed: command, ...(notes.length === 0 ? {} : { notes }) };
 }
 
-/** The reply to a line that failed with `error`, `ms` after its start. */
 export function errorReply(line: string, error: unknown, ms: number | null): Reply {
   const failure = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
   const { code, message, definite, details } = failure;
@@ -77,7 +76,6 @@ export function errorReply(line: string, error: unknown, ms: number | null): Rep
   };
 }
 
-/** Names the help of the word that was typed, or of all words. */
 function usageHint(line: string): string {
   const name = resolveCommandName(lex(line).nameToken?.text ?? '');
   return name === undefined ? 'Run `help` to list the commands.' : `Run \`help ${name}\` for usage.`;
@@ -85,16 +83,14 @@ function usageHint(line: string): string {
 
 const READONLY_HINT = 'To make changes, run concord without --readonly.';
 
-/** Sections whose words use no stored data: they need not wait until a new cluster has started for the first time. */
+/** Commands in these help sections use no stored data, so they need not wait for a new cluster to bootstrap. */
 const SECTIONS_WITHOUT_DATA: ReadonlySet<string> = new Set<CommandSpec['section']>(['nodes', 'cluster', 'terminal']);
 
-/** What `help` answers. */
 function helpResult(word: string | undefined): object {
   const name = word === undefined ? undefined : resolveCommandName(word);
   return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(word) };
 }
 
-/** Why the command may not run here, or null. */
 function checkAllowed(command: ParsedCommand, context: CommandContext): ConcordError | null {
   const { effect, word } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
@@ -103,7 +99,6 @@ function checkAllowed(command: ParsedCommand, context: CommandContext): ConcordE
   return null;
 }
 
-/** The reply to a line with this answer, which came `elapsed_ms` after the start. */
 export function successReply(line: string, outcome: CommandOutcome, elapsed_ms: number | null): Reply {
   const { result, node, group, term, index, ms, found, unwell, unavailable, notes } = outcome;
   const reply: Reply = {
@@ -126,7 +121,6 @@ export function successReply(line: string, outcome: CommandOutcome, elapsed_ms: 
   };
 }
 
-/** To the microsecond. */
 function roundToMicroseconds(ms: number): number {
   return Math.round(ms * 1000) / 1000;
 }
@@ -173,8 +167,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   NOT_RUNNING: 'Start the node with `start NODE`.',
 };
 
-/** The hint for an error, in terms of commands and flags. */
 export function cliHint({ code, hint }: Pick<ConcordError, 'code' | 'hint'>): string {
-  // An error can have a hint other than that of its code, which then describes its case better.
+  // A hint that differs from the default of its error code is more specific, so it takes precedence.
   return hint === CODES[code].hint ? (CLI_HINTS[code] ?? hint) : hint;
 }

@@ -1,7 +1,7 @@
 /** Describes a node's injected faults and its repair of corrupt data, for health, cards, events and warnings. */
 import type { Fault, RepairState } from '../../protocol/node-state.js';
 
-/** What is in force on a node, one phrase for each kind: `partitioned from n2 n3`, `drops 10% of traffic to n2`. */
+/** Returns one phrase for each kind of active fault: `partitioned from n2 n3`, `drops 10% of traffic to n2`. */
 export function describeFaults(faults: readonly Fault[]): string[] {
   const peers = new Map<string, string[]>();
   for (const fault of faults) {
@@ -11,7 +11,7 @@ export function describeFaults(faults: readonly Fault[]): string[] {
   return [...peers].map(([phrase, ids]) => [phrase, ...ids].join(' '));
 }
 
-/** Ends where the peers follow, if the fault has any. */
+/** The caller appends the IDs of the affected peers, if the fault has any. */
 function faultPhrase({ fault, peer, way, ms, percent, operation }: Fault): string {
   switch (fault) {
     case 'partition':
@@ -38,12 +38,12 @@ const LEGACY_PHRASES = [
   [/disk filled up/g, 'disk full'],
 ] as const;
 
-/** Converts recorded fault text to the current wording, so that a replay does not report the difference as a new fault. */
+/** Converts recorded fault text to the current wording, so that a replay does not report it as a new fault. */
 export function upgradeFaultText(recorded: string): string {
   return LEGACY_PHRASES.reduce((text, [legacy, current]) => text.replace(legacy, current), recorded);
 }
 
-/** As in `n1 has corrupt data and cannot vote until it has resynced: log missing; waiting for n2`. */
+/** Returns, for example, `n1 has corrupt data and cannot vote until it has resynced: log missing`. */
 export function describeRepair(id: string, repair: RepairState): string {
   const parts = repair.damaged.map(({ part, aside }) =>
     aside === '' ? `${part} missing` : `${part} quarantined as ${aside}`,
@@ -53,7 +53,7 @@ export function describeRepair(id: string, repair: RepairState): string {
   return `${id} has corrupt data and cannot vote until it has resynced${details}${waitingFor === '' ? '' : `; ${waitingFor}`}`;
 }
 
-/** What keeps it from beginning: `waiting for n2`; '' when nothing does. */
+/** Describes the nodes that a resync is waiting for, as in `waiting for n2`; '' if there are none. */
 export function describeRepairWait({ unheard }: RepairState): string {
   return unheard.length === 0 ? '' : `waiting for ${unheard.join(' ')}`;
 }

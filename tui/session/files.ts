@@ -1,22 +1,20 @@
-/** The files that the leader of `c` tells of: those that were put last, and which nodes have them. Pure. */
+/** Selects the recently written files, and the nodes that have them, as the leader of `c` reports them. Pure. */
 import { ownValue } from '../../protocol/records.js';
 import { compareNames } from '../names.js';
 import { findReportingLeader } from './locks.js';
 import { isLive } from './selectors.js';
 import type { ScreenState } from './state.js';
 
-/** A file as the screen shows it. */
 export interface FileRow {
   readonly path: string;
   readonly size: number;
-  /** Nodes that have all of it. */
   readonly on: readonly string[];
-  /** Nodes that do not have it yet: those that are there, and those that are away. */
+  /** The live nodes that do not have the file yet. */
   readonly pending: readonly string[];
   readonly offline: readonly string[];
 }
 
-/** Those that some node lacks first, then the newest. */
+/** Returns the files with missing copies first, then the newest. */
 export function selectFiles(state: ScreenState): FileRow[] {
   const isOnline = (id: string) => {
     const node = ownValue(state.nodes, id);

@@ -1,20 +1,16 @@
-/**
- * A new cluster needs all of its nodes once, until they have taken part in the first election. What is asked of it before waits for that, however slow the
- * disks are; and nobody takes a node away meanwhile.
- */
+/** Delays commands until a new cluster has bootstrapped, which needs all nodes up and is slow on slow disks. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/types.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { NodeState } from '../../protocol/node-state.js';
 
-/** It is worth a word when it takes longer than on most disks, ms. */
+/** The user is notified if bootstrapping takes longer than this, which is rare on most disks. */
 const SLOW_NOTICE_DELAY_MS = 10_000;
-/** How often is looked, ms. */
 const POLL_INTERVAL_MS = 50;
-/** A node that does not answer for so long is none that has just begun, ms. */
+/** A node that does not respond within this time is not treated as newly started. */
 const STATUS_TIMEOUT_MS = 1000;
 
-/** Resolves once the cluster has begun, at once for any that ever has; `told` hears when that takes long. */
+/** Resolves once the cluster has bootstrapped, immediately if it ever has. Calls `onSlow` if that takes long. */
 export async function waitForBootstrap(cluster: Cluster, onSlow: () => void, signal: AbortSignal): Promise<void> {
   const startedAt = performance.now();
   while (cluster.leaderOf(COORDINATION_GROUP) === '' && (await isBootstrapping(cluster))) {
@@ -23,7 +19,7 @@ export async function waitForBootstrap(cluster: Cluster, onSlow: () => void, sig
   }
 }
 
-/** Every node that answers has yet to see its first term. */
+/** True if every node that responds is still in term 0. */
 async function isBootstrapping(cluster: Cluster): Promise<boolean> {
   const states = await Promise.all(cluster.members.map(({ id }) => fetchNodeState(cluster, id)));
   const terms = states.flatMap((state) => state?.groups[COORDINATION_GROUP]?.term ?? []);

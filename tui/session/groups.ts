@@ -1,29 +1,28 @@
-/** Each group as a whole, put together from what the nodes tell of their replicas. Pure functions of the state of the screen. */
+/** Summarizes each Raft group from the replica states that the nodes report. Pure. */
 import { allGroupNames as allGroups } from '../../protocol/groups.js';
 import { countsTowardQuorum, hasNoLeader, isLive, isPartitioned, shardCount } from './selectors.js';
 import { computeQuorumHealth, type QuorumHealth } from './standing.js';
 import type { NodeView, ReplicaView, ScreenState } from './state.js';
 
-/** What is known of a group. */
 export interface GroupSummary extends QuorumHealth {
   readonly id: string;
-  /** '' while there is none that is alive. */
+  /** The leader's node ID; '' while the group has no live leader. */
   readonly leader: string;
   readonly term: number;
-  /** When the leader took over; null unless it told so itself. */
+  /** When the leader took over; null if only its followers have reported it. */
   readonly since: number | null;
   readonly voters: number;
 }
 
-/** What is known of the nodes is looked at from many sides, and never changes; time does. */
+/** Caches the summaries, which many selectors read. `nodes` is immutable, so only a new `now` invalidates them. */
 const summaryCache = new WeakMap<ScreenState['nodes'], { now: number; all: ReadonlyMap<string, GroupSummary> }>();
 
-/** All groups, `c` first, then the shards by number; none before a node has told how many there are. */
+/** Returns all Raft groups: `c`, then the shards in order. Empty until a node reports the number of shards. */
 export function selectGroups(state: ScreenState): readonly GroupSummary[] {
   return [...summarizeGroups(state).values()];
 }
 
-/** One group; undefined before a node has told of it. */
+/** Returns undefined until a node has reported the number of shards. */
 export function selectGroup(state: ScreenState, id: string): GroupSummary | undefined {
   return summarizeGroups(state).get(id);
 }
@@ -39,13 +38,11 @@ function summarizeGroups(state: ScreenState): ReadonlyMap<string, GroupSummary> 
   return all;
 }
 
-/** What the groups of a state have in common. */
 interface NodeLiveness {
   readonly now: number;
   readonly nodes: readonly NodeView[];
-  /** Nodes of which everything is known as it is now. */
   readonly live: ReadonlySet<string>;
-  /** Nodes that are there, if only others say so. */
+  /** The nodes that count toward a quorum, even if only their peers reach them. */
   readonly reachable: ReadonlySet<string>;
 }
 
@@ -56,7 +53,6 @@ function computeLiveness(state: ScreenState): NodeLiveness {
   return { now: state.now, nodes, live: new Set(live), reachable: new Set(reachable) };
 }
 
-/** A replica, and the node that it is on. */
 interface NodeReplica {
   readonly node: string;
   readonly replica: ReplicaView;
@@ -89,7 +85,7 @@ function summarizeGroup(liveness: NodeLiveness, id: string): GroupSummary {
   };
 }
 
-/** The one that knows most: of the newest term its leader, or else who is furthest. */
+/** Returns the most up-to-date replica: in the highest term, the leader or else the highest commit index. */
 function findNewest(replicas: readonly NodeReplica[]): NodeReplica | undefined {
   let best: NodeReplica | undefined;
   for (const candidate of replicas)
@@ -102,13 +98,13 @@ function isNewer(replica: ReplicaView, other: ReplicaView): boolean {
   return other.role !== 'leader' && (replica.role === 'leader' || replica.commit > other.commit);
 }
 
-/** A leader, and when it took over; null unless it told so itself. */
+/** A group's leader, and when it took over. `since` is null if only its followers have reported it. */
 interface GroupLeader {
   readonly id: string;
   readonly since: number | null;
 }
 
-/** The leader of the newest term: by its own word, or by that of a follower that would know. */
+/** Finds the leader of the highest term, from its own report or else from a follower's. */
 function findLeader({ reachable }: NodeLiveness, live: readonly NodeReplica[]): GroupLeader | undefined {
   const term = findNewest(live)?.replica.term ?? 0;
   const current = live.filter(({ replica }) => replica.term === term);
@@ -117,12 +113,12 @@ function findLeader({ reachable }: NodeLiveness, live: readonly NodeReplica[]): 
   const follower = current.find(({ replica }) => reachable.has(replica.leader));
   if (!follower) return undefined;
   const { leader: id } = follower.replica;
-  // A node that says of itself that it does not lead is right about that; but whom others follow is a candidate no longer.
+  // A node's report that it is not the leader wins, unless it reported candidate: with followers, it has won.
   const isDenied = current.some(({ node, replica }) => node === id && replica.role !== 'candidate');
   return isDenied ? undefined : { id, since: null };
 }
 
-/** True for a node that can be heard from here, but by faults not by the others; or it has for some time followed nobody while they have leaders. */
+/** True if a live node is partitioned by faults, or still follows no leader although its groups have one. */
 export function isIsolated(state: ScreenState, node: NodeView): boolean {
   if (!isLive(state, node) || !hasNoLeader(state, node)) return false;
   if (isPartitioned(state, node)) return true;
@@ -132,17 +128,17 @@ export function isIsolated(state: ScreenState, node: NodeView): boolean {
   });
 }
 
-/** How long after a change of leaders it may take to hear from all who they follow, and that of a leader that is gone, ms. */
+/** Time allowed, after a leader changes or fails, for all nodes to report which leader they follow. */
 const LEADER_SETTLE_MS = 2000;
 
-/** True when a voter that is heard has followed nobody for some time, while another leads: it may be cut off from it. */
+/** True if a live voter has followed no leader for some time although there is one, so it may be partitioned. */
 function hasLostLeader(
   { now }: NodeLiveness,
   replica: ReplicaView | undefined,
   leader: GroupLeader | undefined,
 ): boolean {
   if (replica === undefined || replica.alone === null || leader === undefined || leader.since === null) return false;
-  // One under repair has not lost a leader: it has not begun.
+  // A replica under repair has never had a leader, so count only from the leader's election.
   const since = replica.repairing ? leader.since : Math.max(leader.since, replica.alone);
   return now - since >= LEADER_SETTLE_MS;
 }

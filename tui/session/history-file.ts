@@ -1,15 +1,15 @@
-/** The lines typed in earlier sessions, in a file that only its owner can read. Lines with a secret are not stored. */
+/** Persists the command history in a file that only its owner can read. Lines with a secret are not stored. */
 import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import type { HistoryFile } from './context.js';
 import { WrappedSecretDetector } from './wrapped-secrets.js';
 
-/** Lines that are kept. The file is cut back to so many when it holds twice as many. */
+/** The history file is trimmed to this many lines when it reaches twice as many. */
 export const HISTORY_LINES_MAX = 1000;
 const LINE_LENGTH_MAX = 65_536;
 
-/** The history in `file`; with null, of this session only. A history that cannot be read or written is no reason to fail. */
+/** With a null `file`, the history is not persisted. Read and write errors are ignored. */
 export function openHistory(file: string | null): HistoryFile {
   if (file === null) return { load: async () => [], add: () => {} };
   const wrappedSecrets = new WrappedSecretDetector();
@@ -33,7 +33,7 @@ export function openHistory(file: string | null): HistoryFile {
       await mkdir(dirname(file), { recursive: true, mode: 0o700 });
       await appendPrivate(file, `${line}\n`);
       if (++lineCount < 2 * HISTORY_LINES_MAX) return;
-      // Another terminal may have added lines meanwhile: what is kept is what the file holds now.
+      // Reload the file, because another process may have appended lines.
       const kept = await load();
       await rm(`${file}.draft`, { force: true });
       await writeFile(`${file}.draft`, `${kept.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
@@ -49,7 +49,7 @@ export function openHistory(file: string | null): HistoryFile {
     add(line) {
       if (wrappedSecrets.add(line) || hasSecret(line)) return;
       if (line === '' || line.includes('\n') || line.length > LINE_LENGTH_MAX) return;
-      // One after another, so that the file has them in the order they were typed.
+      // Serialize the appends, so that the file has the lines in the order in which they were typed.
       lastAppend = lastAppend.then(() => append(line));
     },
   };

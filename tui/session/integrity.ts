@@ -2,18 +2,15 @@
 import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
 import { formatList } from '../names.js';
 
-/** Something that is not as it should be. */
 export interface HealthProblem {
   readonly description: string;
   /** Why nodes cannot connect, as they report it. Only `doctor` shows it. */
   readonly cause?: string;
-  /** What to do about it. */
   readonly remedy: string;
-  /** Something stands still because of it. */
+  /** Set if the problem makes part of the cluster unavailable. */
   readonly isOutage?: true;
 }
 
-/** The replicas of one Raft group that have reported their state. */
 export type ReportedReplicas = readonly { readonly id: string; readonly state: GroupState }[];
 
 const REPORT_ADVICE = 'report the bug with node.log';

@@ -1,11 +1,11 @@
-/** What leaving does to others: the last terminal stops the local nodes, and programs may be connected to them. */
+/** Warns before quitting: the last client to quit stops the local nodes, which other clients may be using. */
 import { ownValue } from '../../protocol/records.js';
 import { formatNames } from '../names.js';
 import { pluralize } from '../spelling.js';
 import { isLive } from './selectors.js';
 import type { ScreenState } from './state.js';
 
-/** What has to be asked before a terminal leaves that stops these nodes; null where nobody else is connected to them. */
+/** Returns the confirmation text for stopping these nodes, or null if no other client is connected to them. */
 export function quitConfirmationText(state: ScreenState, nodeIds: readonly string[]): string | null {
   const others = countOtherClients(state, nodeIds);
   if (others === 0) return null;
@@ -13,7 +13,7 @@ export function quitConfirmationText(state: ScreenState, nodeIds: readonly strin
   return `Quitting stops ${formatNames(nodeIds)}, and ${clientsText} still connected. Quit anyway?`;
 }
 
-/** Programs besides this terminal, as far as the nodes have told: each is connected to one node at least, most to all. */
+/** Estimates the number of other clients. Most connect to every node, so it takes the highest count of any node. */
 function countOtherClients(state: ScreenState, ids: readonly string[]): number {
   const nodes = ids.flatMap((id) => ownValue(state.nodes, id) ?? []).filter((node) => isLive(state, node));
   return Math.max(0, ...nodes.map(({ told }) => (told.clients ?? 0) - 1));

@@ -1,6 +1,6 @@
 /**
- * Problems with members that do not answer, and with links between members. Silence does not prove that a node has
- * stopped, so the advice to start or remove one needs evidence that its process is gone. Pure.
+ * Diagnoses unresponsive members and broken links between members. An unresponsive node may still be running, so the
+ * advice to start or remove a node requires evidence that its process is gone. Pure.
  */
 import type { LinkFailure } from '../../protocol/node-state.js';
 import { formatList, formatNames } from '../names.js';
@@ -10,10 +10,9 @@ import { groupRows, isLeaving } from './survey-rows.js';
 
 type LinkFailureCause = LinkFailure['cause'];
 
-/** A failure, and the node that reports it. */
 type LinkFailureReport = LinkFailure & { readonly reporter: string };
 
-/** The causes that explain most come first: a node that rejects a connection is running. */
+/** Most informative cause first: a node that rejects a connection is at least running. */
 const CAUSES_BY_PRIORITY: readonly LinkFailureCause[] = [
   'certificate',
   'rejected',
@@ -25,7 +24,7 @@ const CAUSES_BY_PRIORITY: readonly LinkFailureCause[] = [
   'timeout',
 ];
 
-/** The problem of a member that neither answers nor works. `hasQuorum`: every Raft group is known to have one. */
+/** Describes a member that is not up. `hasQuorum` is true if every Raft group is known to have a quorum. */
 export function absentMemberProblem(status: ClusterStatus, member: MemberStatus, hasQuorum: boolean): HealthProblem {
   const { id, condition, reason } = member;
   const reports = failureReportsFor(status, id);
@@ -57,7 +56,6 @@ function absentMemberAdvice(
   return `${id} may still be running: check its machine and the network to it, and run \`sudo concord doctor\` there`;
 }
 
-/** The links that a member lacks to other members that are up. */
 export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus): HealthProblem[] {
   const absent = state === null ? [] : disconnectedPeers(id, state);
   return status.members
@@ -88,7 +86,6 @@ function linkAdvice(id: string, report: LinkFailure | undefined): string {
   }
 }
 
-/** The advice for Raft groups that have no quorum or no leader. */
 export function quorumAdvice(status: ClusterStatus): string {
   const absent = status.members.filter((member) => !isUp(member));
   const safetyNote = 'no acknowledged data is lost';
@@ -112,7 +109,6 @@ function failureReportsFor({ members }: ClusterStatus, id: string): LinkFailureR
     .sort((a, b) => CAUSES_BY_PRIORITY.indexOf(a.cause) - CAUSES_BY_PRIORITY.indexOf(b.cause));
 }
 
-/** One clause for each cause. */
 function describeReports(reports: readonly LinkFailureReport[]): string {
   return reports
     .filter((report, i) => report.cause !== reports[i - 1]?.cause)
@@ -123,7 +119,7 @@ function describeReports(reports: readonly LinkFailureReport[]): string {
     .join('; ');
 }
 
-/** The Raft groups that no node reported, but that can be on members that work and that this client cannot reach. */
+/** Returns the Raft groups that no node reported, but that can be on running members which this client cannot reach. */
 export function uncheckedGroups(status: ClusterStatus): string[] {
   if (!status.members.some(({ isUpViaPeers }) => isUpViaPeers)) return [];
   return groupRows(status, status.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
@@ -141,7 +137,7 @@ function describeUnchecked(groups: readonly string[]): string {
   return `${formatNames(groups)}: availability is unknown, because no reachable node has a replica`;
 }
 
-/** Notes on members that work although this client cannot reach them. */
+/** Returns notes on members that are up although this client cannot reach them. */
 export function reachabilityNotes(status: ClusterStatus): string[] {
   const groups = status.members.every(isUp) ? uncheckedGroups(status) : [];
   const notes = status.members

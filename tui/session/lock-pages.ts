@@ -4,22 +4,20 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { LOCK_SERVICE, lockModeName } from '../../protocol/services/locks.js';
 
-/** What `lock.list` tells of a lock. */
 export type LockListRow = ResultOf<'lock.list'>[number];
 type WaitEdgeRow = ResultOf<'lock.waits'>[number];
 
-/** A lock with its holders and waiters. */
 export type LockDetails = ReturnType<typeof decodeLock>;
 
 const PAGE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
-/** What all pages of a listing tell, and the receipt of the last. */
+/** The combined value of all pages of a listing, and the response metadata of the last page. */
 export interface PagedResult<T> {
   readonly receipt: Receipt;
   readonly value: T;
 }
 
-/** The locks whose names fit `glob`; with a session those that it holds. */
+/** Lists the locks whose names match `glob`. If a session is given, lists only the locks that it holds. */
 export async function listLocks(
   cluster: Cluster,
   glob: string,
@@ -35,14 +33,13 @@ export async function listLocks(
   );
 }
 
-/** Who waits for whom. */
 export async function listWaits(cluster: Cluster, options: CallOptions): Promise<PagedResult<WaitEdgeRow[]>> {
   return collectPages(await cluster.read('lock.waits', [PAGE_ROWS_MAX], options), (rows: WaitEdgeRow[]) =>
     cluster.read('lock.waits', [PAGE_ROWS_MAX, rows.length], options),
   );
 }
 
-/** One lock with all that hold it and wait for it, or null when nobody does. */
+/** Reads a lock with all its holders and waiters. The value is null if it has neither. */
 export async function findLock(
   cluster: Cluster,
   lock: string,
@@ -64,7 +61,7 @@ export async function findLock(
   return { receipt, value: details };
 }
 
-/** The counts are totals, of which one page can have only a part. Modes are numbers. */
+/** The counts are totals, of which one page can contain only a part. Lock modes stay numeric. */
 function decodeLock({ value }: Receipt) {
   const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value as NonNullable<
     ResultOf<'lock.find'>
@@ -78,7 +75,7 @@ function decodeLock({ value }: Receipt) {
   return { lock, token, holders, queue, holderCount, waiterCount, delay_ms };
 }
 
-/** The rows of a first answer and of those behind it: a full one has something behind it. */
+/** Collects the rows of the first page, and fetches another page as long as the last one was full. */
 async function collectPages<R>(first: Receipt, fetchNext: (rows: R[]) => Promise<Receipt>): Promise<PagedResult<R[]>> {
   let receipt = first;
   const rows = [...(first.value as R[])];
@@ -92,7 +89,7 @@ async function collectPages<R>(first: Receipt, fetchNext: (rows: R[]) => Promise
   return { receipt, value: rows };
 }
 
-/** The answer that follows, or null where a node of an earlier version refuses to go on: what it told first is all it tells. */
+/** Returns null if a node of an earlier release rejects paging. Its first page is then the whole result. */
 async function tryNextPage(request: Promise<Receipt>): Promise<Receipt | null> {
   try {
     return await request;
@@ -102,12 +99,12 @@ async function tryNextPage(request: Promise<Receipt>): Promise<Receipt | null> {
   }
 }
 
-/** The mode of that number; null for 0, nothing held. */
+/** Returns the lock mode with this number; null for 0, which means not held. */
 export function decodeLockMode(number: number): LockMode | null {
   return lockModeName(number) ?? null;
 }
 
-/** Runs what may be refused for a lock. @throws ConcordError with the modes in its details as letters: of holders, and of a circle */
+/** Runs a lock operation. If it throws, replaces the numeric modes in `holders` and `cycle` with their names. */
 export async function withModeNames<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run();

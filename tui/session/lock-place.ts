@@ -1,14 +1,13 @@
-/** Whoever waits for a lock is told who holds it, and its own place in line. */
+/** Reports the lock's holders and the command's position in the wait queue while a command waits for a lock. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { escapeHidden } from '../grammar/write.js';
 import { formatList } from '../names.js';
 import type { CommandCall } from './call.js';
 import { findLock, type LockDetails } from './lock-pages.js';
 
-/** How often a command that waits looks who is before it, ms. */
 const POLL_INTERVAL_MS = 1000;
 
-/** `ci-7 holds build, and you are waiter 2 of 3`, or null when the owner does not wait for that lock. */
+/** Returns `ci-7 holds build, and you are waiter 2 of 3`, or null if the owner is not waiting for the lock. */
 function describePosition({ lock, holders, queue }: LockDetails, session: number, owner: number): string | null {
   const position = queue.findIndex((waiter) => waiter.session === session && waiter.owner === owner) + 1;
   if (position === 0) return null;
@@ -20,7 +19,7 @@ function describePosition({ lock, holders, queue }: LockDetails, session: number
     : `${formatList(names)} ${names.length === 1 ? 'holds' : 'hold'} ${name}, and ${positionText}`;
 }
 
-/** What `taking` comes to; while it waits for one of the locks, the command tells who is before it. */
+/** Awaits `acquisition`, and periodically reports the command's position in the wait queue. */
 export async function withWaitPosition<T>(
   locks: readonly string[],
   cluster: Cluster,
@@ -35,7 +34,7 @@ export async function withWaitPosition<T>(
     if (text !== null) call.reportProgress(text);
     timer = setTimeout(poll, POLL_INTERVAL_MS);
   };
-  // What is granted at once needs no word.
+  // Delay the first poll, so that an immediate grant prints nothing.
   timer = setTimeout(poll, POLL_INTERVAL_MS / 4);
   try {
     return await acquisition;
@@ -45,7 +44,7 @@ export async function withWaitPosition<T>(
   }
 }
 
-/** The first of the locks that is waited for: they are taken one after the other. */
+/** Describes the wait for the first lock that the owner is queued on. Locks are acquired one at a time. */
 async function fetchWaitPosition(
   locks: readonly string[],
   cluster: Cluster,

@@ -1,4 +1,4 @@
-/** The locks that the leader of `c` tells of: who has them, and who waits. Pure. */
+/** Selects the locks, with their holders and waiters, as the leader of `c` reports them. Pure. */
 
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { LockClient, LockState } from '../../protocol/node-state.js';
@@ -7,29 +7,25 @@ import { selectGroup } from './groups.js';
 import { isLive } from './selectors.js';
 import type { NodeView, ScreenState } from './state.js';
 
-/** The next leader of a group may take so long to tell what is in it, ms. */
 const FIRST_REPORT_MS = 2000;
 
-/** A lock as the screen shows it. */
 export interface LockRow {
   readonly name: string;
   readonly mode: LockState['mode'];
-  /** The first holders by name, and how many there are. */
+  /** The names of the first holders. `held` is the total number. */
   readonly holders: readonly string[];
   readonly held: number;
-  /** For how long somebody has had it, ms. */
+  /** How long the lock has been held, in ms. */
   readonly age: number;
-  /** The first in line by name, and how many there are. */
+  /** The names of the first waiters. `waiting` is the total number. */
   readonly queue: readonly string[];
   readonly waiting: number;
-  /** This terminal holds it or waits for it. */
   readonly isOwn: boolean;
 }
 
-/** What this terminal is called among others. */
 export const OWN_CLIENT_LABEL = 'you';
 
-/** Those that somebody waits for first, then those of this terminal, then the newest. */
+/** Returns the locks with the most waiters first, then those of this client, then the newest. */
 export function selectLocks(state: ScreenState): LockRow[] {
   const { told, locksTold } = findReportingLeader(state) ?? {};
   const clientLabel = ({ session, client }: LockClient) =>
@@ -49,7 +45,7 @@ export function selectLocks(state: ScreenState): LockRow[] {
     .sort((a, b) => b.waiting - a.waiting || Number(b.isOwn) - Number(a.isOwn) || a.age - b.age);
 }
 
-/** The leader of `c`, who tells of locks and files. What one told that is gone stands until the next one has spoken. */
+/** Returns the leader of `c`, which reports locks and files, or a failed leader until its successor has reported. */
 export function findReportingLeader(state: ScreenState, topic: 'locks' | 'files' = 'locks'): NodeView | undefined {
   const leader = ownValue(state.nodes, selectGroup(state, COORDINATION_GROUP)?.leader ?? '');
   if (leader?.told[topic]?.length) return leader;

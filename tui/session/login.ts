@@ -1,4 +1,4 @@
-/** How a terminal shows who it is to a cluster on other machines: by a secret, or on a node by the certificate of that. */
+/** Authenticates the CLI to a remote cluster, with a secret or with the certificate of this machine's node. */
 import type { Env, Network } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Secret } from '../../protocol/secret.js';
@@ -10,14 +10,13 @@ import { TlsNetwork } from '../../protocol/tls/network.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 import { readSecretFile } from './secret-file.js';
 
-/** Where what is shown stands. */
 export type LoginSource =
-  /** The variable CONCORD_SECRET, if it is set. */
+  /** The environment variable CONCORD_SECRET, if it is set. */
   | { readonly by: 'variable' }
   | { readonly by: 'secret'; readonly file: string }
   | ({ readonly by: 'node' } & CertificatePaths);
 
-/** What new secrets of the same cluster have in common with the one that is shown. */
+/** The fields that all new secrets of a cluster share with the client's own secret. */
 export type SecretTemplate = Pick<Secret, 'tls_name' | 'authorityId'>;
 
 let warn = (_message: string) => {};
@@ -27,7 +26,7 @@ export function onLoginWarning(listener: (message: string) => void): void {
   warn = listener;
 }
 
-/** The world in which that is shown, and what secrets of that cluster say; null: nobody asks. @throws ConcordError BAD_CONFIG */
+/** `secretTemplate` is null if there are no credentials. @throws ConcordError BAD_CONFIG */
 export function createLoginEnv(login: LoginSource): {
   readonly env: Env;
   readonly secretTemplate: SecretTemplate | null;
@@ -63,7 +62,7 @@ function openSecretStore(file: string | null, envSecret: string): SecretStore {
   }
 }
 
-/** Shows the certificate of the node as it is at each connection: it may be renewed meanwhile, by this very terminal. */
+/** Reloads the node's certificate for each connection, because it can be renewed, even by this process. */
 function createNodeNetwork(paths: CertificatePaths, credentials: Credentials): Network {
   const network = new TlsNetwork(credentials);
   return {
@@ -71,7 +70,8 @@ function createNodeNetwork(paths: CertificatePaths, credentials: Credentials): N
       try {
         network.setCredentials(readNodeCredentials(paths));
       } catch {
-        // The files can be missing or mismatched while they are replaced. A reconnect runs in a timer and must not throw.
+        // The files can be missing or mismatched while they are replaced. A reconnect runs in a timer and must not
+        // throw.
       }
       return network.connect(...args);
     },

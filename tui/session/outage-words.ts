@@ -1,4 +1,4 @@
-/** What is told of a node that went away, and of one that came back: a sentence that grows with what follows. Pure. */
+/** Builds the events for a node's outage and recovery. Each event's text is updated as the outage develops. Pure. */
 import { ownValue } from '../../protocol/records.js';
 import { formatList } from '../names.js';
 import { formatDuration, pluralize } from '../spelling.js';
@@ -8,7 +8,6 @@ import { isLive, isPartitioned, sortedNodes } from './selectors.js';
 import type { Outage } from './state.js';
 import { createEvent, type NewEvent, type NodeView, type ScreenState } from './state.js';
 
-/** What became of outages between two states, if there is anything to tell. */
 export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return Object.entries(after.outages).flatMap(([id, outage]) => {
     const [old, node] = [ownValue(before.outages, id), ownValue(after.nodes, id)];
@@ -30,10 +29,10 @@ function recoveryEvent(id: string, { back, whole }: Outage): NewEvent {
   return createEvent('good', `${id} is back and caught up within ${formatRoundedUp(whole - (back ?? whole))}`);
 }
 
-/** `n1 was killed. n2 and n3 took over its 15 groups within 0.1s`. */
+/** Returns, for example, `n1 was killed. n2 and n3 took over its 15 groups within 0.1s`. */
 function describeOutage(state: ScreenState, node: NodeView, outage: Outage): string {
   const cause = describeCause(state, node, outage);
-  // Of what goes on where nobody can be heard nothing is known.
+  // Without a live node, nothing is known about the failover.
   if (cause === '' || !sortedNodes(state).some((other) => isLive(state, other))) return cause;
   const { led, taken } = outage;
   const groupsText = led.length === 1 ? 'group' : pluralize(led.length, 'group');
@@ -46,7 +45,7 @@ function describeOutage(state: ScreenState, node: NodeView, outage: Outage): str
   return `${cause}. Electing ${led.length === 1 ? 'a new leader' : 'new leaders'} for its ${groupsText}`;
 }
 
-/** Rounded up: neither end is known better. */
+/** Rounds up to 0.1 s, because neither the start nor the end time is more precise. */
 function formatRoundedUp(ms: number): string {
   return formatDuration(Math.ceil((ms + 1) / 100) * 100);
 }
@@ -70,7 +69,7 @@ function describeCause(state: ScreenState, node: NodeView, { why }: Outage): str
         : `${id} is isolated from the other nodes`;
     case 'down':
       return `${id} is unreachable${reason === '' ? '' : ` (${reason})`}`;
-    // What it comes to says more.
+    // A transitional state, such as stopping, gets no event: its outcome is more informative.
     default:
       return '';
   }

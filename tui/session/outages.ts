@@ -1,4 +1,4 @@
-/** Nodes that went away: what they led then, who took that over and how fast, and when they were whole again. Pure. */
+/** Tracks node outages: the groups that the node led, the failover and its duration, and the recovery. Pure. */
 import { ownValue } from '../../protocol/records.js';
 import { compareNames } from '../names.js';
 import { isIsolated, selectGroup } from './groups.js';
@@ -6,16 +6,15 @@ import { absenceOf } from './selectors.js';
 import type { NodeView, Outage, OutageCause, Outages, ScreenState } from './state.js';
 import { countMissingEntries } from './work.js';
 
-/** For so long after one is whole leaders are spread over all nodes again, ms: its outage is over then. */
+/** An outage is kept for this long after the node has caught up, while leaders are rebalanced. */
 const REBALANCE_MS = 10_000;
 
-/** The outages after something happened. */
 export function updateOutages(before: ScreenState, after: ScreenState): Outages {
   const next: Record<string, Outage> = {};
   for (const node of Object.values(after.nodes)) {
     const old = ownValue(before.nodes, node.id);
     const lastOutage = ownValue(before.outages, node.id);
-    // A node falls silent by time alone, which goes on between two looks: then it was away already just before.
+    // A node becomes unresponsive by time alone, between two updates, so `before` can already show it as absent.
     const wasPresent =
       lastOutage === undefined ? old?.heard != null : old !== undefined && outageCauseOf(before, old) === null;
     const current =
@@ -26,18 +25,17 @@ export function updateOutages(before: ScreenState, after: ScreenState): Outages 
   return areOutagesEqual(before.outages, next) ? before.outages : next;
 }
 
-/** Why a node does not do its part; null when it does. */
 function outageCauseOf(state: ScreenState, node: NodeView): OutageCause | null {
   return absenceOf(state, node) ?? (isIsolated(state, node) ? 'cut-off' : null);
 }
 
-/** One that begins now. `node`: as it was just before. */
+/** Creates an outage that starts now, from the node's state just before it. */
 function startOutage(state: ScreenState, { groups }: NodeView): Outage {
   const led = Object.keys(groups).filter((id) => groups[id]?.role === 'leader');
   return { at: state.now, why: 'connecting', led, taken: null, alone: true, back: null, whole: null };
 }
 
-/** What its keeper tells of its process says why it is away, whatever follows from that. */
+/** Process states that the supervisor reports. They override any other cause of an outage. */
 const PROCESS_CAUSES: ReadonlySet<OutageCause> = new Set<OutageCause>(['killed', 'stopped', 'failed', 'paused']);
 
 function advanceOutage(state: ScreenState, node: NodeView, outage: Outage): Outage | undefined {

@@ -1,23 +1,20 @@
-/** The output of the screen: the lines that were run, wait to be run, and what they came to. */
+/** Reducer for the TUI's output: queued, running and finished command lines, and notes. */
 import type { Reply } from './reply.js';
 import { type OutputEntry, SCREEN_LIMITS, type ScreenState } from './state.js';
 
-/** What can happen to the output. */
 export type OutputAction =
   | { readonly do: 'queued'; readonly id: number; readonly line: string }
   | { readonly do: 'asked'; readonly id: number }
   | { readonly do: 'started'; readonly id: number }
-  /** The person gave the command up; its reply is still to come. */
+  /** The user cancelled the command. Its reply is still pending. */
   | { readonly do: 'given-up'; readonly id: number }
   | { readonly do: 'progress'; readonly id: number; readonly text: string }
   | { readonly do: 'replied'; readonly id: number; readonly reply: Reply }
-  /** A line that waited is in the prompt again. */
   | { readonly do: 'taken-back'; readonly id: number }
-  /** Lines that waited will not be run. */
   | { readonly do: 'dropped'; readonly ids: readonly number[] }
   | { readonly do: 'note'; readonly text: string; readonly tone: 'plain' | 'good' | 'warn' };
 
-/** The state after a change of its output. What is new is shown: scrolling goes back to the end. */
+/** Applies a change to the output. A new entry scrolls the output to its end. */
 export function reduceOutput(state: ScreenState, change: OutputAction, at: number): ScreenState {
   switch (change.do) {
     case 'queued':
@@ -47,7 +44,7 @@ export function reduceOutput(state: ScreenState, change: OutputAction, at: numbe
   }
 }
 
-/** Lines that were not run are told one by one up to this many: the last answer has to stay in sight. */
+/** Further dropped lines are summarized in one note, so that the last reply stays visible. */
 const DROPPED_LISTED_MAX = 3;
 
 function dropLines(state: ScreenState, ids: readonly number[]): ScreenState {
@@ -70,7 +67,7 @@ function addEntry(state: ScreenState, entry: OutputEntry): ScreenState {
   return { ...state, output, scroll: 0, nextId: Math.max(state.nextId, entry.id) + 1 };
 }
 
-/** As many entries as are kept, besides the lines that have no answer yet: it would find no place. */
+/** Applies the limit on output entries. Queued and running lines are exempt, because their replies need them. */
 function trimToEntryLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
   const isPending = ({ form }: OutputEntry) => form === 'queued' || form === 'running';
   const first = output.findIndex(isPending);
@@ -87,7 +84,7 @@ function applyReply(state: ScreenState, id: number, reply: Reply): ScreenState {
   return { ...next, output: trimToByteLimit(trimToEntryLimit(next.output)) };
 }
 
-/** The newest entries whose results together are not too heavy. */
+/** Drops the oldest entries until the results fit the memory limit. The latest result is always kept. */
 function trimToByteLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
   let bytes = 0;
   const overflowIndex = output.findLastIndex((entry) => {
@@ -102,10 +99,10 @@ function updateEntry(state: ScreenState, id: number, change: (entry: OutputEntry
   return { ...state, output: state.output.map((entry) => (entry.id === id ? change(entry) : entry)) };
 }
 
-/** What a number, a flag or the head of anything larger counts for, bytes. */
+/** The estimated size of a number, a boolean or the header of a larger value. */
 const ITEM_BYTES = 16;
 
-/** The weight of a value that holds no cycles, bytes: two for a letter, one for a byte, sixteen for each item. */
+/** Estimates the bytes of an acyclic value: 2 per character, 1 per binary byte and 16 per item. */
 export function estimateBytes(value: unknown): number {
   let bytes = 0;
   const stack: unknown[] = [value];

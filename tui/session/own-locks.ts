@@ -1,12 +1,11 @@
-/** The locks of a terminal: one owner for all that it acquires, and news of what befalls them without its doing. */
+/** Tracks the locks that a CLI or TUI process holds, and events such as their revocation. */
 import type { Cluster, Lock, LockContext, LockNews } from '../../protocol/client/types.js';
 
-/** The one owner of a terminal. Its holds last from command to command, up to the end of its session. */
+/** The single lock owner of this client. Its holds persist between commands, until its session ends. */
 export class OwnLocks {
   readonly #listeners = new Set<(event: LockNews) => void>();
   #context: LockContext | undefined;
 
-  /** The owner, on `cluster`: always the same one. */
   owner(cluster: Cluster): LockContext {
     if (this.#context === undefined) {
       this.#context = cluster.lockContext();
@@ -18,12 +17,10 @@ export class OwnLocks {
     return this.#context;
   }
 
-  /** The newest hold of the lock `name`, or undefined. */
   latestHold(name: string): Lock | undefined {
     return this.#held.findLast((lock) => lock.name === name);
   }
 
-  /** How many times the lock `name` is held. */
   holdCount(name: string): number {
     return this.#held.filter((lock) => lock.name === name).length;
   }
@@ -33,7 +30,7 @@ export class OwnLocks {
     return [...new Set(this.#held.map((lock) => lock.name))];
   }
 
-  /** Calls back with news of its locks. Returns the way to stop. */
+  /** Subscribes to events about this owner's locks. Returns a function that unsubscribes. */
   onEvent(listener: (event: LockNews) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
@@ -44,7 +41,6 @@ export class OwnLocks {
   }
 }
 
-/** News of a lock for people, one line. */
 export function describeLockEvent({ kind, lock, token, ms }: LockNews): string {
   switch (kind) {
     case 'held_too_long':

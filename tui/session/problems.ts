@@ -1,4 +1,4 @@
-/** Everything that is not as it should be, as a survey found it: what `health` and `status` say. */
+/** Derives the problems that `health` and `status` report from the cluster status. */
 import { formatNames } from '../names.js';
 import { formatDuration } from '../spelling.js';
 import { describeFaults, describeRepair } from './faults.js';
@@ -16,12 +16,11 @@ import { computeQuorumHealth } from './standing.js';
 import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './survey.js';
 import { type GroupRow, groupRows } from './survey-rows.js';
 
-/** All problems in words. */
 export function describeProblems(status: ClusterStatus): string[] {
   return findProblems(status).map(({ description }) => description);
 }
 
-/** The worst last: what is down, out of touch, broken on order, full, led by nobody, about to stop. */
+/** Returns all problems with their remedies: those of nodes first, and those of Raft groups, the worst, last. */
 export function findProblems(status: ClusterStatus): HealthProblem[] {
   const up = new Set(status.members.filter(isUp).map(({ id }) => id));
   const rows = groupRows(status, status.groups);
@@ -43,7 +42,7 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
   ];
 }
 
-/** Clocks that are wrong: as a node says that knows of a majority, or else the first one. */
+/** Reports clock skew as seen by a node on whose time a majority agrees, or else by the first node. */
 function clockProblems({ members }: ClusterStatus): HealthProblem[] {
   const reports = members.flatMap(({ id, state }) => (state?.clocks ? [{ id, ...state.clocks }] : []));
   const reference = reports.find(({ agreed }) => agreed) ?? reports[0];
@@ -56,7 +55,7 @@ function clockProblems({ members }: ClusterStatus): HealthProblem[] {
   });
 }
 
-/** Certificates that end within a week, or have ended: then no connection to that node comes up any more. */
+/** Reports certificates that have expired or expire within a week. After expiry, connections to the node fail. */
 function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
   return members.flatMap(({ id, state }) => {
     const expiresAt = state?.certificate_ends;
@@ -66,13 +65,12 @@ function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
   });
 }
 
-/** What is to be done about a certificate that ends. */
 export const RENEW_ADVICE =
   'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
 
 /**
- * The groups in which a voter follows no leader although there is one: it may be cut off. A replica that is being
- * added or dropped has no vote, and normally spends some time without a leader.
+ * Returns the groups in which a voter follows no leader although there is one, so it may be partitioned. A replica that
+ * is being added or dropped has no vote, and normally spends some time without a leader.
  */
 function groupsWithLostLeader({ id, state }: MemberStatus, rows: readonly GroupRow[]): string[] {
   return rows
@@ -129,7 +127,6 @@ function groupProblems(
   lostLeader: ReadonlyMap<string, readonly string[]>,
 ): HealthProblem[] {
   const stateByNode = new Map(status.members.map(({ id, state }) => [id, state]));
-  /** What is wrong, and with which groups. */
   const groupsByProblem = new Map<string, string[]>();
   const addProblem = (description: string, group: string) =>
     groupsByProblem.set(description, [...(groupsByProblem.get(description) ?? []), group]);

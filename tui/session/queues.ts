@@ -1,4 +1,4 @@
-/** The queues that the nodes tell of, and how fast they fill and empty. Pure. */
+/** Selects the queues that the nodes report, and samples their rates. Pure. */
 
 import { routeQueue } from '../../protocol/groups.js';
 import type { QueueState } from '../../protocol/node-state.js';
@@ -8,17 +8,16 @@ import { isLive, shardCount, sortedNodes } from './selectors.js';
 import { createEvent, type NewEvent, type QueueSample, type ScreenState } from './state.js';
 import { SAMPLE_INTERVAL_MS } from './work.js';
 
-/** A queue that nobody tells of is remembered for so long, ms: another node may lead its shard soon. */
+/** A queue that no node reports keeps its sample for this long, because its shard may soon have a new leader. */
 const SAMPLE_RETENTION_MS = 10_000;
 
-/** A queue as the screen shows it. */
 export interface QueueRow extends QueueState {
-  /** Messages a second. */
+  /** Incoming messages per second. */
   readonly in: number;
   readonly out: number;
 }
 
-/** Where most happens first, then the fullest. */
+/** Returns the busiest queues first, then the fullest. */
 export function selectQueues(state: ScreenState): QueueRow[] {
   return reportedQueues(state)
     .map((queue) => {
@@ -28,13 +27,13 @@ export function selectQueues(state: ScreenState): QueueRow[] {
     .sort((a, b) => b.in + b.out - a.in - a.out || messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1));
 }
 
-/** What the leaders of the shards told last. What was told of a shard without a leader stands: nobody can change it. */
+/** Returns the queue states that shard leaders last reported. A leaderless shard keeps its last state. */
 function reportedQueues(state: ScreenState): QueueState[] {
   const queues = new Map<string, QueueState>();
   for (const node of sortedNodes(state)) {
     if (!isLive(state, node)) continue;
     for (const queue of node.told.queues ?? []) {
-      // Just after another node came to lead a shard both may tell.
+      // Just after a leader change, both the old and the new leader can report the queue.
       if ((queues.get(queue.name)?.came ?? -1) < queue.came) queues.set(queue.name, queue);
     }
   }
@@ -43,7 +42,7 @@ function reportedQueues(state: ScreenState): QueueState[] {
   return [...queues.values()];
 }
 
-/** True also while a leader is known only by those who follow it: it has told nothing yet. */
+/** Also true while only followers have reported the shard's leader, which has not reported its queues yet. */
 function isLeaderless(state: ScreenState, queue: string): boolean {
   const shard = selectGroup(state, routeQueue(queue, shardCount(state)).group);
   const hasLiveNode = Object.values(state.nodes).some((node) => isLive(state, node));
@@ -54,7 +53,6 @@ function messageCount({ ready, delayed, taken, dead }: QueueState): number {
   return ready + delayed + taken + dead;
 }
 
-/** The next samples, for rates and for what has changed. */
 export function sampleQueues(state: ScreenState, at: number): Readonly<Record<string, QueueSample>> {
   const queues = reportedQueues(state);
   if (queues.length === 0 && Object.keys(state.queues).length === 0) return state.queues;
@@ -76,10 +74,8 @@ export function sampleQueues(state: ScreenState, at: number): Readonly<Record<st
   return Object.fromEntries(next);
 }
 
-/** Names that can be typed as they are. */
 const UNQUOTED_NAME = /^[\w:][\w:.{}-]*$/;
 
-/** Messages that no worker will get any more, and what to type to see them. */
 export function deadLetterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.queues === after.queues) return [];
   return Object.entries(after.queues).flatMap(([name, { last }]) => {

@@ -1,7 +1,4 @@
-/**
- * The file of a recording: lines of JSON, packed by gzip. The first one says what it is; then come chapters, each with what the screen knew when it
- * began and the lines of what it was told; the last one is `{"end":true}`. tui/README.md describes it for others.
- */
+/** Reads and writes recording files: gzipped JSON Lines, in the format that tui/README.md documents. */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { ConcordError } from '../../protocol/errors.js';
 import { tryOr } from '../control-flow.js';
@@ -9,24 +6,21 @@ import { GZIP_LEVEL, Recording, type RecordingChapter, toRedactedText } from './
 import type { OutputEntry } from './state.js';
 import { decodeEntry, encodeEntry } from './told-line.js';
 
-/** Of the format. One that only has more in it keeps its number. */
+/** A change that only adds fields keeps the format version. */
 const FORMAT_VERSION = 1;
-/** More than ten busy minutes of 64 nodes: what unpacks to more is no recording. */
+/** Limits the decompressed size of a recording. Ten busy minutes of 64 nodes take less. */
 const TEXT_BYTES_MAX = 500 << 20;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
 const END_LINE = '{"end":true}';
 
-/** The first line. */
 interface RecordingHeader {
-  /** The version of the format. */
   readonly recording: number;
-  /** The moment at which it opens; null for its last one. */
+  /** The time at which the replay opens; null for the end of the recording. */
   readonly opens: number | null;
-  /** The group that nodes and log are shown of then, or "auto". */
+  /** The Raft group that is initially focused, or "auto". */
   readonly focus: string;
 }
 
-/** The bytes of the file. */
 export function encodeRecording({ opensAt, focus, chapters, wrappedSecrets }: Recording): Buffer {
   const header: RecordingHeader = { recording: FORMAT_VERSION, opens: opensAt, focus };
   const written = new Map<number, OutputEntry>();
@@ -34,7 +28,7 @@ export function encodeRecording({ opensAt, focus, chapters, wrappedSecrets }: Re
   for (const { output, lines, compressed } of chapters) {
     const newEntries = output.filter((entry) => written.get(entry.id) !== entry);
     for (const entry of newEntries) written.set(entry.id, entry);
-    // Files of gzip one behind the other are one file.
+    // Concatenated gzip streams form a valid gzip file.
     if (newEntries.length > 0)
       parts.push(
         gzipSync(
@@ -48,7 +42,7 @@ export function encodeRecording({ opensAt, focus, chapters, wrappedSecrets }: Re
   return Buffer.concat([...parts, gzipSync(toRedactedText([END_LINE]))]);
 }
 
-/** The recording in the bytes of the file `name`. @throws ConcordError LOCAL_FILE that says why there is none to be shown */
+/** @throws ConcordError LOCAL_FILE, naming the file `name`, if the bytes are not a usable recording */
 export function decodeRecording(bytes: Buffer, name: string): Recording {
   const lines = decompress(bytes, name).split('\n');
   const { opens, focus } = parseHeader(lines[0] ?? '', name);
@@ -58,7 +52,7 @@ export function decodeRecording(bytes: Buffer, name: string): Recording {
   recording.focus = focus;
   try {
     for (const chapter of parseChapters(lines.slice(1, -2))) recording.appendChapter(chapter);
-    // What is at its end is needed to go through it.
+    // Check that the final state can be rebuilt, because the replay needs it.
     recording.stateAt(recording.endTime);
   } catch {
     throw fileError(name, 'is corrupt');
@@ -67,7 +61,7 @@ export function decodeRecording(bytes: Buffer, name: string): Recording {
   return recording;
 }
 
-/** @throws SyntaxError, TypeError when a line says something else than it should */
+/** @throws SyntaxError, TypeError if a line is malformed */
 function* parseChapters(lines: readonly string[]): Generator<RecordingChapter, void, undefined> {
   const entries = new Map<number, OutputEntry>();
   let chapter: RecordingChapter | null = null;

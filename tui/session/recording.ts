@@ -1,6 +1,6 @@
 /**
- * What the screen was told, and when: what it showed at any moment follows from that. It is kept in chapters. Each begins with all that the
- * screen knew, so that the oldest can go, and a moment is found without telling everything again.
+ * Records the TUI's actions with timestamps, from which any past screen state can be rebuilt. Each chapter starts with
+ * a state snapshot, so that old chapters can be dropped and seeking replays only one chapter.
  */
 import { gunzipSync, gzip } from 'node:zlib';
 import { redactSecretsInJson } from '../../protocol/secret-text.js';
@@ -12,48 +12,43 @@ import { decodeAction, encodeAction, type TimedAction } from './told-line.js';
 import { AUTO } from './view.js';
 import { WrappedSecretDetector } from './wrapped-secrets.js';
 
-/** What a screen remembers: so much time, and so many bytes where a lot is told. */
 const DEFAULT_LIMITS = { ms_max: 600_000, bytes_max: 20 << 20 };
 const NO_LIMITS = { ms_max: Number.POSITIVE_INFINITY, bytes_max: Number.POSITIVE_INFINITY };
-/** Length of a chapter, ms: what has to be told again to find a moment. */
+/** The duration of a chapter, which bounds how much a seek must replay. */
 const CHAPTER_MS = 5000;
 
-/** A part of a recording. */
+/** A section of a recording: a state snapshot and the actions that follow it. */
 export interface RecordingChapter {
   readonly at: number;
-  /** What stood in the output when it began. It is only named by numbers in the first line, because it mostly stands there for long. */
+  /** The output at the start of the chapter. The snapshot lists only entry IDs, because entries are long-lived. */
   readonly output: readonly OutputEntry[];
-  /** What else the screen knew then, and what it was told from then on, a line each; null once that is packed. */
+  /** The state snapshot and then one line per action; null once the chapter is compressed. */
   lines: string[] | null;
-  /** The same by gzip, from soon after its end on. */
+  /** The gzipped lines, set soon after the chapter ends. */
   compressed: Buffer | null;
-  /** What it takes in memory, about. */
   bytes: number;
 }
 
-/** What the first line of a chapter says. */
 interface ChapterSnapshot extends ActionTime {
   readonly known: Omit<ReturnType<typeof pickRecordedState>, 'output'> & { readonly output: readonly number[] };
 }
 
-/** The screen just after it was told something. */
+/** The screen state just after an action. */
 interface ReplayFrame extends ActionTime {
   readonly state: ScreenState;
-  /** It was told more than that time goes on. */
+  /** False for a clock tick and for the snapshot that starts a chapter. */
   readonly isUpdate: boolean;
 }
 
-/** A recording, which may still go on. */
 export class Recording {
-  /** The moment at which it opens for whoever gets it: where time stands. null for its end. */
+  /** The time at which a replay opens: the current rewind position, or null for the end. */
   opensAt: number | null = null;
-  /** The group that nodes and log are shown of then. */
   focus = AUTO;
   readonly wrappedSecrets = new WrappedSecretDetector();
   readonly #limits: typeof DEFAULT_LIMITS;
   #chapters: RecordingChapter[] = [];
   #endTime = 0;
-  /** The chapter that was looked into last, told again. */
+  /** Caches the frames of the last chapter that was replayed. */
   #replayed: {
     readonly chapter: RecordingChapter;
     readonly to: number;
@@ -61,17 +56,15 @@ export class Recording {
   } | null = null;
   #cachedState: ScreenState | null = null;
 
-  /** `limits`: what goes beyond them is forgotten, the oldest first. */
+  /** The oldest chapters are dropped when the recording exceeds `limits`. */
   constructor(limits = DEFAULT_LIMITS) {
     this.#limits = limits;
   }
 
-  /** Its chapters, oldest first. */
   get chapters(): readonly RecordingChapter[] {
     return this.#chapters;
   }
 
-  /** The first moment that it has, and the last. */
   get startTime(): number {
     return this.#chapters[0]?.at ?? 0;
   }
@@ -79,12 +72,11 @@ export class Recording {
     return this.#endTime;
   }
 
-  /** Adds what a screen is told, and nothing else that happens to it. */
+  /** Records an action, unless it is only a UI action such as scrolling. */
   readonly onAction = (before: ScreenState, action: ScreenAction, stamp: ActionTime): void => {
     if (isRecordedAction(action)) this.add(before, action, stamp);
   };
 
-  /** Adds what a screen is told; `before`: what it knew until then. */
   add(before: ScreenState, action: RecordedAction, stamp: ActionTime): void {
     if (action.kind === 'output' && action.change.do === 'queued') this.wrappedSecrets.add(action.change.line);
     let chapter = this.#chapters.at(-1);
@@ -99,14 +91,12 @@ export class Recording {
     this.#endTime = stamp.at;
   }
 
-  /** Adds a chapter that is over. */
   appendChapter(chapter: RecordingChapter): void {
     const last = chapter.lines?.slice(1).at(-1);
     this.#chapters.push(chapter);
     this.#endTime = last === undefined ? chapter.at : decodeAction(last).at;
   }
 
-  /** All that the screen knew at a moment. */
   stateAt(at: number): ScreenState {
     if (this.#cachedState?.now === at) return this.#cachedState;
     const chapter = this.#chapters.findLast((item) => item.at <= at) ?? this.#chapters[0];
@@ -118,7 +108,7 @@ export class Recording {
     return state;
   }
 
-  /** When the screen was told something last before a moment (-1), or next after it (1); the moment itself where there is nothing. */
+  /** Returns the time of the update before (-1) or after (1) the time `at`, or `at` itself if there is none. */
   adjacentUpdateTime(at: number, direction: -1 | 1): number {
     const index = this.#chapters.findLastIndex((item) => item.at <= at);
     const chapters =
@@ -131,12 +121,11 @@ export class Recording {
     return at;
   }
 
-  /** All that was told. */
   *actions(): Generator<TimedAction, void, undefined> {
     for (const chapter of this.#chapters) for (const line of readLines(chapter).slice(1)) yield decodeAction(line);
   }
 
-  /** What the screen knew when the chapter began, and after each thing that it was told then. */
+  /** Replays a chapter, and returns its initial state and the state after each action. */
   #replay(chapter: RecordingChapter): readonly ReplayFrame[] {
     const to = chapter === this.#chapters.at(-1) ? this.#endTime : chapter.at;
     if (this.#replayed?.chapter === chapter && this.#replayed.to === to) return this.#replayed.frames;
@@ -164,7 +153,7 @@ export class Recording {
   }
 }
 
-/** A recording of what was told, in the order of time. It forgets nothing. */
+/** Builds a recording, without size limits, from actions in chronological order. */
 export function buildRecording(title: string, actions: Iterable<TimedAction>): Recording {
   const recording = new Recording(NO_LIMITS);
   let state: ScreenState | null = null;
@@ -187,7 +176,7 @@ function encodeSnapshot(state: ScreenState, { at, wall }: ActionTime): string {
 
 function decodeSnapshot(line: string, output: readonly OutputEntry[]): ReplayFrame {
   const { at, wall, known } = JSON.parse(line) as ChapterSnapshot;
-  // What later versions of the screen know besides is as on one that knows nothing yet.
+  // State fields that were added after the recording was made get their initial values.
   const state = { ...initialScreenState(known.title, false, known.now), ...known, output };
   return { at, wall, state: { ...state, faults: upgradeFaultText(state.faults) }, isUpdate: false };
 }
@@ -207,17 +196,17 @@ function readLines({ lines, compressed }: RecordingChapter): readonly string[] {
   );
 }
 
-/** The text of lines as a file has it. Everything that is written passes through here, and loses its secrets. */
+/** Joins lines for storage and redacts secrets. Everything that is written to a recording passes through here. */
 export function toRedactedText(lines: readonly string[]): string {
   return lines.map((line) => `${redactSecretsInJson(line)}\n`).join('');
 }
 
-/** Packs a chapter that is over, beside all that goes on. */
+/** Compresses a finished chapter in the background. */
 function compressChapter(chapter: RecordingChapter): void {
   const { lines } = chapter;
   if (lines === null) return;
   gzip(toRedactedText(lines), { level: GZIP_LEVEL }, (error, compressed) => {
-    // Without memory for that it stays as it is.
+    // If compression runs out of memory, the chapter stays uncompressed.
     if (error !== null) return;
     chapter.compressed = compressed;
     chapter.bytes = compressed.length;
@@ -225,5 +214,5 @@ function compressChapter(chapter: RecordingChapter): void {
   });
 }
 
-/** Half as large again as the smallest, for a third of the time. */
+/** At this gzip level, the output is 50 % larger than at the best level, and takes a third of the time. */
 export const GZIP_LEVEL = 3;

@@ -1,4 +1,4 @@
-/** How the state of the screen changes: one pure function over all that can happen. */
+/** The TUI's actions, and the pure reducer that applies them to the screen state. */
 
 import type { Observation, SessionInfo } from '../../protocol/client/types.js';
 import { ownValue } from '../../protocol/records.js';
@@ -14,17 +14,15 @@ import { type NewEvent, type PanelName, type PendingConfirmation, SCREEN_LIMITS,
 import type { ActionTime } from './store.js';
 import { sampleCommitProgress, sampleRequestRates } from './work.js';
 
-/** What the screen is told: by the nodes, by their keeper, by commands and by time. A recording is made of this. */
+/** An action that is stored in recordings: input from nodes, the supervisor, commands or the clock. */
 export type RecordedAction =
   | { readonly kind: 'observation'; readonly news: Observation }
   | { readonly kind: 'processes'; readonly nodes: readonly LocalNode[] }
-  /** What this terminal is in the cluster: its session, and the locks it holds. */
   | { readonly kind: 'session'; readonly session: SessionInfo; readonly heldLocks: readonly string[] }
   | { readonly kind: 'tick' }
   | { readonly kind: 'output'; readonly change: OutputAction }
-  /** The newest entries of the log of the group in focus. */
   | { readonly kind: 'log'; readonly rows: ScreenState['log'] }
-  /** A node has sent another one something, which takes `ms`; null when it gets lost. */
+  /** A message from one node to another. `ms` is its transit time; null if the message is lost. */
   | {
       readonly kind: 'message';
       readonly from: string;
@@ -32,10 +30,10 @@ export type RecordedAction =
       readonly text: string;
       readonly ms: number | null;
     }
-  /** What somebody knows who watches the cluster from outside. */
+  /** An event that an outside observer of the cluster adds to the event log. */
   | { readonly kind: 'event'; readonly event: NewEvent };
 
-/** What a person does with the screen itself: also while it shows what was. */
+/** A user's interaction with the TUI. It is not recorded, and also applies while the display is rewound. */
 export type UiAction =
   | { readonly kind: 'view'; readonly use: string; readonly focus: string }
   | { readonly kind: 'resize'; readonly columns: number; readonly rows: number }
@@ -43,14 +41,13 @@ export type UiAction =
   | { readonly kind: 'edit'; readonly command: EditorCommand }
   | { readonly kind: 'question'; readonly question: PendingConfirmation | null }
   | { readonly kind: 'help'; readonly open: boolean }
-  /** Opens a panel in its large form, or with null none. */
+  /** Opens a panel at full size; null closes it. */
   | { readonly kind: 'open'; readonly panel: PanelName | null }
-  /** Has time stand still at a moment, or with null go on. */
+  /** Rewinds the display to the time `at`; null returns to the live view. */
   | { readonly kind: 'stand'; readonly at: number | null }
-  /** Earlier entries of the log of the group in focus, read while time stands still. */
+  /** Past Raft log entries of the focused group, read while the display is rewound. */
   | { readonly kind: 'earlier'; readonly rows: ScreenState['log'] };
 
-/** Everything that can happen to the screen. */
 export type ScreenAction = RecordedAction | UiAction;
 
 const UI_ACTION_KINDS: ReadonlySet<string> = new Set<UiAction['kind']>([
@@ -65,14 +62,13 @@ const UI_ACTION_KINDS: ReadonlySet<string> = new Set<UiAction['kind']>([
   'earlier',
 ]);
 
-/** True for what belongs into a recording. */
 export function isRecordedAction(action: ScreenAction): action is RecordedAction {
   return !UI_ACTION_KINDS.has(action.kind);
 }
 
-/** The state after an action. Whatever the screen is told also moves the moment that ages are counted to. */
+/** Applies an action. A recorded action also advances `now`, the time from which ages are computed. */
 export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
-  // What is shown has to follow from what was told alone: so it can be told again.
+  // UI actions derive nothing, so that recorded actions alone can reproduce the state in a replay.
   if (!isRecordedAction(action)) return applyAction(state, action, stamp);
   const applied = { ...applyAction(state, action, stamp), now: stamp.at, wall: stamp.wall };
   if (applied.nodes === state.nodes && action.kind !== 'tick') return applied;
@@ -84,7 +80,7 @@ export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: Ac
   return { ...next, feed, nextId: next.nextId + events.length };
 }
 
-/** What of a node's news goes on all the time, and changes nothing that is told of. */
+/** Fields of a node's status that change constantly and produce no events. */
 const ROUTINE_FIELDS: ReadonlySet<string> = new Set([
   'groups',
   'served',
@@ -108,7 +104,7 @@ const ROLE_FIELDS = [
   'differs',
 ] as const;
 
-/** True for news of a busy cluster in which nothing happens: entries are committed, messages come and go. */
+/** True for a status update that cannot produce an event, such as new commit indexes or queue counts. */
 function isRoutine({ nodes, outages }: ScreenState, observation: Observation): boolean {
   const node = ownValue(nodes, observation.node);
   if (observation.kind !== 'status' || observation.whole || node?.link !== 'up' || Object.keys(outages).length > 0)
@@ -120,12 +116,11 @@ function isRoutine({ nodes, outages }: ScreenState, observation: Observation): b
   });
 }
 
-/** Of small values that were told twice. */
 function isDeepEqual(a: unknown, b: unknown): boolean {
   return a === b || (typeof a === 'object' && JSON.stringify(a) === JSON.stringify(b));
 }
 
-/** Who leads each group, or did so last. */
+/** Returns the current leader of each Raft group, or its last leader if it has none. */
 function updateLeaders(state: ScreenState): ScreenState['leaders'] {
   const changedGroups = selectGroups(state).filter(({ id, leader }) => leader !== '' && state.leaders[id] !== leader);
   return changedGroups.length === 0
@@ -186,7 +181,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
     case 'earlier':
       return { ...state, past: state.past && { ...state.past, log: action.rows } };
     default:
-      // A later Concord may have recorded what this one does not know.
+      // Ignore unknown actions, which a later release may have recorded.
       return state;
   }
 }

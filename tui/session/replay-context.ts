@@ -1,4 +1,4 @@
-/** Hands a recording to the screen, in place of a terminal on its cluster. */
+/** Provides the TUI with a recording in place of a live cluster. */
 import { ConcordError } from '../../protocol/errors.js';
 import { allGroupNames, routeQueue } from '../../protocol/groups.js';
 import { complete, tryParseCommand, usageForLine } from '../grammar/index.js';
@@ -11,7 +11,7 @@ import { encodeRecording } from './recording-file.js';
 import { shardCount, sortedNodes } from './selectors.js';
 import { TargetSelection } from './view.js';
 
-/** The context of a screen that shows a recording. Words that ask a cluster say that there is none. */
+/** Commands that need a cluster fail with USAGE in the returned context. */
 export function createReplayContext(recording: Recording, ascii: boolean): ScreenContext {
   const finalState = recording.stateAt(recording.endTime);
   const shards = shardCount(finalState);

@@ -1,24 +1,23 @@
-/** The reply to a command, from which the screen, line mode and batches make what they show: one object that always has all keys. */
+/** The reply to a CLI command, which the TUI, line mode and batch files render. */
 import type { TraceReport } from '../../protocol/client/types.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import type { ParsedCommand } from '../grammar/words.js';
 import type { UnavailableParts } from './call.js';
 
-/** Why a command failed. */
 export interface ReplyError {
   readonly code: ErrorCode;
   readonly message: string;
-  /** false: it may have taken effect. */
+  /** If false, the command may have taken effect. */
   readonly definite: boolean;
   readonly hint: string;
   readonly details: Readonly<Record<string, unknown>>;
 }
 
-/** What a command answered. Keys without a value are null. */
+/** A command's reply. Required keys are always present, and null if they have no value. */
 export interface Reply {
   /** The command as typed. */
   readonly command: string;
-  /** The parsed command; absent for a line that is no command. Sentences for people are made from it, and JSON does not have it. */
+  /** Used for human-readable output, and omitted from JSON. Absent if the line could not be parsed. */
   readonly parsed?: ParsedCommand;
   readonly ok: boolean;
   readonly result: unknown;
@@ -28,14 +27,13 @@ export interface Reply {
   readonly term: number | null;
   readonly index: number | null;
   readonly ms: number | null;
-  /** Present when what was asked for is not there, as after `dequeue` of an empty queue. */
+  /** Present if the requested item does not exist, as after `dequeue` on an empty queue. */
   readonly found?: false;
-  /** The command succeeded and found a problem. JSON does not have this key: the exit code says it. */
+  /** Set if the command succeeded but found a problem. It affects the exit code, and is omitted from JSON. */
   readonly unwell?: true;
   /** Present if the result is partial. */
   readonly unavailable?: UnavailableParts;
-  /** Where its time went, when the command was traced. */
   readonly trace?: TraceReport;
-  /** Remarks for people. In the shell they go to standard error. */
+  /** Human-readable remarks. The CLI prints them to standard error. */
   readonly notes?: readonly string[];
 }

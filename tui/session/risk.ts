@@ -1,28 +1,27 @@
-/** What a further failure would stop, in few words however many groups there are. */
+/** Describes which Raft groups one more node failure would stop, briefly for any number of groups. */
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { compareNames, formatNames } from '../names.js';
 
-/** A group, and the voters of whom each alone would stop it by failing. */
+/** A Raft group, and the voters whose individual failure would stop it. */
 export interface FragileGroup {
   readonly id: string;
   readonly critical: readonly string[];
 }
 
-/** Nodes whose failure would stop the same. */
 interface FailureRisk {
   readonly nodes: string[];
   readonly groups: readonly string[];
 }
 
-/** So many groups are told by what they are for. */
+/** Up to this many Raft groups are described by their purpose, such as `locks (c)`. */
 const NAMED_GROUPS_MAX = 4;
-/** Losses counted besides the worst; of more only how many groups the next one stops. */
+/** The number of risks that are listed after the worst. Any others are summarized by their maximum. */
 const OTHER_RISKS_MAX = 3;
 
 /**
- * `one more failure stops all 33 groups`, where that holds whoever of `alive` fails; else whose failure stops what: `losing any of n1 n2 stops
- * queues (s0 s3)`, or with many groups `losing n1 stops 14 groups (s5 s10 and 12 more), n2 stops 12, n4 stops 7`. `total`: so many groups there are.
- * `brief`: in as few words as will do. '' when no failure stops anything.
+ * Returns `one more failure stops all 33 groups` if that holds for every `alive` node. Otherwise names the nodes:
+ * `losing any of n1 n2 stops queues (s0 s3)`, or `losing n1 stops 14 groups (s5 s10 and 12 more), n2 stops 12`. Returns
+ * '' if no failure stops anything. `total` is the number of Raft groups, and `brief` shortens the text.
  */
 export function describeRisk(
   fragile: readonly FragileGroup[],
@@ -50,7 +49,7 @@ export function describeRisk(
   );
 }
 
-/** Groups of `total` that there are: `locks (c), queues (s0)`, `14 groups (c s5 and 12 more)`, `all 33 groups`. */
+/** Describes some of `total` Raft groups: `locks (c), queues (s0)`, `14 groups (c s5 and 12 more)`, `all 33 groups`. */
 export function describeGroups(ids: readonly string[], total: number, brief = false): string {
   if (ids.length > NAMED_GROUPS_MAX) {
     if (ids.length === total) return `all ${total} groups`;
@@ -62,7 +61,6 @@ export function describeGroups(ids: readonly string[], total: number, brief = fa
   return [...coordination, ...(shards.length > 0 ? [`queues (${formatNames(shards)})`] : [])].join(', ');
 }
 
-/** The worst first. */
 function rankRisks(fragile: readonly FragileGroup[]): FailureRisk[] {
   const groupsByNode = new Map<string, string[]>();
   for (const { id, critical } of fragile)

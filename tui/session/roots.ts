@@ -1,4 +1,4 @@
-/** Asks the nodes for their certificate authorities. The terminal's own secret can be older than their certificates. */
+/** Queries the nodes for their certificate authorities, because the client's secret can predate their certificates. */
 import type { CallOptions, Cluster } from '../../protocol/client/index.js';
 import { listSecrets, type SecretListing } from '../../protocol/client/user-secrets.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -13,28 +13,27 @@ import {
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { compareNames } from '../names.js';
 
-/** How long a member that is down may delay a survey, ms. */
 const NODE_TIMEOUT_MS = 2000;
 
 export interface NodeCertificate extends NodeAuthorities {
   readonly id: string;
-  /** Why the node does not use the files on its disk, or null. */
+  /** Why the node rejects the certificate files on its disk, or null. */
   readonly refusal: string | null;
 }
 
 export interface AuthorityStatus extends SecretListing {
-  /** The nodes that have answered. */
+  /** The nodes that responded. */
   readonly nodes: readonly NodeCertificate[];
-  /** The ID of the authority in use. During a change, that of the nodes that have not changed yet. */
+  /** The ID of the CA in use. During a rotation, the CA of the nodes that have not switched yet. */
   readonly current: string;
-  /** The ID of the authority to which the cluster is changing, or null. */
+  /** The ID of the CA to which the cluster is rotating, or null. */
   readonly next: string | null;
 }
 
 export interface TrustRoots {
-  /** Of the certificate that nodes show now. */
+  /** The root of the certificates that nodes present now. */
   readonly current: Buffer;
-  /** Of the one that they show once a renewal is complete; else the same. */
+  /** The root after the pending certificate rotation; equal to `current` if none is pending. */
   readonly next: Buffer;
 }
 
@@ -43,7 +42,7 @@ export async function fetchTrustRoots(cluster: Cluster): Promise<TrustRoots> {
   return { current: Buffer.from(current, 'hex'), next: Buffer.from(next ?? current, 'hex') };
 }
 
-/** @throws ConcordError if no node answers, or the user is no operator */
+/** @throws ConcordError if no node responds, or the user is not an operator */
 export async function fetchAuthorityStatus(cluster: Cluster, options?: CallOptions): Promise<AuthorityStatus> {
   const listing = await listSecrets(cluster, options);
   const ids = cluster.members.map(({ id }) => id).sort(compareNames);
@@ -73,7 +72,7 @@ async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Pr
   }
 }
 
-/** The users who need a secret for `authority`. Where authorities are not recorded, a second secret has to do. */
+/** Returns the users who still need a secret for `authority`. If CAs are not recorded, any second secret counts. */
 export function usersNeedingSecret(authority: string, { users, recordsCas }: SecretListing): string[] {
   return recordsCas
     ? findUsersWithoutSecret(authority, users)
@@ -92,7 +91,7 @@ export function shortId(id: string): string {
   return id.slice(0, SHORT_ID_LENGTH);
 }
 
-/** As in `3fa4c1d2 (CN=Example Root)`. */
+/** Formats a certificate authority, as in `3fa4c1d2 (CN=Example Root)`. */
 export function describeAuthority(status: AuthorityStatus, id: string): string {
   const subject = trustedAuthorities(status).find((authority) => authority.id === id)?.subject;
   return subject === undefined ? shortId(id) : `${shortId(id)} (${subject})`;

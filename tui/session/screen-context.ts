@@ -1,4 +1,4 @@
-/** Hands a terminal to the screen: everything the screen may ask of it. */
+/** Provides the TUI with a live cluster, by adapting a `ClusterHandle` to `ScreenContext`. */
 
 import type { Observation } from '../../protocol/client/types.js';
 import { addYesFlag, needsConfirmation } from '../grammar/confirm.js';
@@ -12,7 +12,6 @@ import { encodeRecording } from './recording-file.js';
 import type { Confirmation } from './state.js';
 import type { ClusterHandle } from './terminal.js';
 
-/** What the screen is besides its terminal. */
 export interface ScreenOptions {
   readonly title: string;
   readonly history: HistoryFile;
@@ -20,7 +19,6 @@ export interface ScreenOptions {
   readonly readonly: boolean;
 }
 
-/** The context of a screen on `terminal`. */
 export function createLiveContext(handle: ClusterHandle, options: ScreenOptions): ScreenContext {
   const { context } = handle;
   const { supervisor } = handle;
@@ -67,7 +65,7 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
   };
 }
 
-/** Observes the cluster from the moment it is open. If it does not open, it is tried again whenever a local node changes. */
+/** Observes the cluster once it is connected. If connecting fails, retries whenever a local node changes state. */
 function observeWhenConnected(handle: ClusterHandle, listener: (event: Observation) => void): () => void {
   let isStopped = false;
   let unsubscribe = () => {};
@@ -79,7 +77,7 @@ function observeWhenConnected(handle: ClusterHandle, listener: (event: Observati
         if (!isStopped) unsubscribe = cluster.observe(listener);
       },
       () => {
-        // Commands say why there is no cluster.
+        // The connection error is ignored here, because commands report it.
         if (!isStopped) unsubscribe = handle.supervisor?.watch(tryObserve) ?? unsubscribe;
       },
     );

@@ -9,7 +9,6 @@ const RETRY_DELAY_MS = 10;
 
 /** The contents of pipes and descriptors by path. They can be read only once, and are needed for every reconnect. */
 const consumedPipes = new Map<string, Buffer>();
-/** Paths that have been regular files. */
 const regularFiles = new Set<string>();
 
 /** Returns at most one byte more than `SECRET_BYTES_MAX`. @throws ConcordError BAD_CONFIG */

@@ -1,10 +1,10 @@
-/** How a reply is presented, as declared in the row of its command. */
+/** Determines how a reply is presented, according to the definition of its command. */
 import { getCommandDefinition, type ParsedCommand } from '../grammar/words.js';
 import type { AnyCommandDefinition } from '../words/rows.js';
 import type { CommandOutcome } from './call.js';
 import type { Reply } from './reply.js';
 
-/** The sentence for a command that went well; '' where the result speaks for itself. */
+/** Returns the summary sentence of a successful command; '' if the result needs none. */
 export function summarizeReply(reply: Reply): string {
   const { parsed, found, result, node } = reply;
   if (parsed === undefined) return '';
@@ -13,23 +13,21 @@ export function summarizeReply(reply: Reply): string {
   return result == null ? '' : (definition.successText?.(result, parsed, node) ?? '');
 }
 
-/** The result as the screen shows it. */
 export function displayedResult(reply: Reply): unknown {
   const { result } = reply;
   return result == null ? result : (definitionOf(reply)?.screenResult?.(result) ?? result);
 }
 
-/** True when the rows of the result are worth their room below the sentence. */
+/** True if the rows of the result are displayed below its summary sentence. */
 export function hasRows(reply: Reply): boolean {
   return definitionOf(reply)?.showsRows === true;
 }
 
-/** True when the result is a stored value, which is shown as it is, whatever its shape. */
+/** True if the result is a stored value, which is displayed unformatted whatever its shape. */
 export function isStoredValue(reply: Reply): boolean {
   return definitionOf(reply)?.format === 'value';
 }
 
-/** True when the command was given up before it had any effect. */
 export function isCleanlyCancelled(reply: Reply): boolean {
   const { error } = reply;
   return error?.code === 'CANCELLED' && (error.definite || definitionOf(reply)?.canBlock === true);
@@ -39,7 +37,7 @@ function definitionOf({ parsed }: Reply): AnyCommandDefinition | undefined {
   return parsed === undefined ? undefined : getCommandDefinition(parsed.word);
 }
 
-/** The values to print; none when nothing was found. null: the command has no --raw, or has written its values itself. */
+/** Returns the values for `--raw`; null without `--raw`, or if the command has written its values itself. */
 export function rawValuesOf(
   { word, flags }: ParsedCommand,
   { result, found }: Pick<CommandOutcome, 'result' | 'found'>,
@@ -49,7 +47,7 @@ export function rawValuesOf(
   return found === false ? [] : definition.rawValues(result, flags);
 }
 
-/** True when the command took its result out of a queue, so that nobody else has it any more. */
+/** True if the command removed its result from a queue, so that no other copy exists. */
 export function isOnlyCopy({ word, flags }: ParsedCommand): boolean {
   return getCommandDefinition(word).isOnlyCopy?.(flags) === true;
 }

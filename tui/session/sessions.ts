@@ -1,12 +1,12 @@
-/** Lists the sessions of a cluster, with as many questions as that takes. */
+/** Lists the sessions of a cluster, page by page. */
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from './call.js';
 
 /**
- * The names of clients by their sessions; empty for a user who may not list sessions. They are shown beside responses of
- * other groups, so the node that the command names is not asked.
+ * Maps session IDs to client names; empty if the user may not list sessions. The names annotate responses of other Raft
+ * groups, so the query ignores the node that the command names.
  */
 export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<number, string>> {
   try {
@@ -20,7 +20,7 @@ export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<n
 
 const COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
 
-/** A session, by columns. null: the cluster does not say. */
+/** One session, by column. A column is null if the cluster does not report it. */
 export type SessionRow = Readonly<Record<(typeof COLUMNS)[number], unknown>>;
 
 type RawSessionRow = Readonly<Record<string, unknown>>;
@@ -29,10 +29,10 @@ function idOf(row: RawSessionRow | undefined): number {
   return Number(row?.['id'] ?? 0);
 }
 
-/** All sessions. Only the leader of their group knows them; with `node` the answer has to come from that node. */
+/** Only the leader of `c` knows the sessions. If `node` is given, the response must come from that node. */
 export async function listSessions(call: CommandCall, node: string | undefined): Promise<CommandOutcome<SessionRow[]>> {
   const cluster = await call.cluster();
-  // The client finds that leader, whatever node the terminal talks to.
+  // The client library finds the leader, regardless of the node selected by `use`.
   const fetchPage = (after: number) => cluster.admin('sessions', { after }, call.callOptions(node));
   let receipt = await fetchPage(0);
   let page = receipt.value as RawSessionRow[];
@@ -40,7 +40,7 @@ export async function listSessions(call: CommandCall, node: string | undefined):
   while (page.length === SESSION_SERVICE.limits.session_rows_max.value) {
     const lastId = idOf(rawRows.at(-1));
     receipt = await fetchPage(lastId);
-    // A node of an earlier version ignores `after` and repeats its first rows: it has no others.
+    // A node of an earlier release ignores `after` and repeats its first page, which is all that it returns.
     page = (receipt.value as RawSessionRow[]).filter((row) => idOf(row) > lastId);
     rawRows.push(...page);
   }

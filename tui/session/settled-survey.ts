@@ -1,6 +1,7 @@
 /**
- * The survey behind `health`, `status` and `doctor`. Nodes answer at different instants, so one survey can catch a
- * leadership transfer halfway and show no leader, or followers without one. Such a state counts only if it persists.
+ * Fetches the cluster status for `health`, `status` and `doctor`. Nodes respond at different instants, so one poll can
+ * catch a leadership transfer halfway and show no leader, or followers without one. Such a state counts only if it
+ * persists.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeState } from '../../protocol/node-state.js';
@@ -19,13 +20,13 @@ import { groupRows } from './survey-rows.js';
 
 /** A Raft group can be in transition for this long after one of its replicas changed role. */
 const TRANSITION_MS = 1500;
-/** A node can take this long after its start to connect to all members and hear all leaders. */
+/** A node can take this long after its start to connect to all members and learn all leaders. */
 const STARTUP_MS = 5000;
-/** Maximum delay of a report, however often the roles change. */
+/** The maximum time to wait for the cluster to settle, however often roles change. */
 const SETTLE_TIMEOUT_MS = 3000;
 const POLL_INTERVAL_MS = 50;
 
-/** @throws ConcordError as `survey` */
+/** @throws ConcordError UNREACHABLE if no member is known */
 export async function fetchSettledStatus(call: CommandCall): Promise<ClusterStatus> {
   let status = await fetchClusterStatus(call);
   const deadline = performance.now() + SETTLE_TIMEOUT_MS;
@@ -50,7 +51,7 @@ function isInTransition(status: ClusterStatus): boolean {
   return states.some(isConnecting) || status.groups.some(canSettle);
 }
 
-/** True if the group has a leader, and every voter that answered knows a leader. */
+/** True if the group has a leader, and every voter that responded knows a leader. */
 function isSettled(status: ClusterStatus, group: string): boolean {
   const [row] = groupRows(status, [group]);
   if (row === undefined || row.leader === null) return false;
@@ -65,8 +66,8 @@ function hasMajorityUp(status: ClusterStatus, group: string): boolean {
 }
 
 /**
- * The later survey, with the earlier replica states of groups that were settled then. During a rebalancing, every
- * survey can have a different group in transition.
+ * Returns the later status, with the earlier replica states of groups that were settled then. During a rebalancing,
+ * every poll can find a different group in transition.
  */
 function mergeStatuses(earlier: ClusterStatus, later: ClusterStatus): ClusterStatus {
   const hasSameNodes = unresponsiveMembers(earlier).join() === unresponsiveMembers(later).join();

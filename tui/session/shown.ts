@@ -1,9 +1,9 @@
-/** What the screen shows: what is, or while time stands still what was. */
+/** Computes the displayed state, which is either live or rewound, and steps through the history. */
 import type { Recording } from './recording.js';
 import { focusedGroup, sortedNodes } from './selectors.js';
 import { type OutputEntry, pickUiState, type ScreenState } from './state.js';
 
-/** The state to be shown. What a person has made of the screen stays; what he types meanwhile is answered below what was answered then. `over`: the recording does not go on. */
+/** Returns the state to display. While rewound, UI state stays live and new commands appear below the past output. */
 export function displayedState(state: ScreenState, recording: Recording, isReplay = false): ScreenState {
   const { past } = state;
   if (past === null) return state;
@@ -17,7 +17,7 @@ export function displayedState(state: ScreenState, recording: Recording, isRepla
   return isReplay ? displayed : { ...displayed, past: { ...past, meanwhile: state } };
 }
 
-/** What of these entries the nodes had then, and which of them had it. */
+/** Keeps the log entries that existed at the rewound time, each with the nodes that had it then. */
 function logAtTime(pastState: ScreenState, rows: ScreenState['log']): ScreenState['log'] {
   const group = focusedGroup(pastState);
   const on = (index: number) =>
@@ -27,7 +27,6 @@ function logAtTime(pastState: ScreenState, rows: ScreenState['log']): ScreenStat
   return rows.map((row) => ({ ...row, on: on(Number(row['index'])) })).filter((row) => row.on.length > 0);
 }
 
-/** The same of a store, made once for each of its states. */
 export function memoizeDisplayedState(
   getState: () => ScreenState,
   recording: Recording,
@@ -41,10 +40,10 @@ export function memoizeDisplayedState(
   };
 }
 
-/** How time is gone through while it stands still: by so many milliseconds, by what happened, by each thing that was told; or to either end. */
+/** A step through the history: a number of ms, to the adjacent event or update, or to either end. */
 export type RewindStep = number | 'event' | 'news' | 'end';
 
-/** The moment that one step leads to, back (-1) or on (1). It stays within what is remembered. */
+/** Returns the time after one step back (-1) or forward (1), clamped to the recording. */
 export function timeAfterStep(
   { feed, now }: ScreenState,
   recording: Recording,

@@ -1,34 +1,29 @@
-/** How a group stands: which of its voters count, and whose failure would stop it. Pure arithmetic of majorities. */
+/** Computes a Raft group's quorum health: which voters count, and whose failure would stop the group. Pure. */
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { majorityOf } from '../../protocol/replication.js';
 
-/** A voter as far as it is known. */
 export interface VoterStatus {
   readonly id: string;
-  /** It is there, and follows the leader, if there is one. */
+  /** True if the voter is up and follows the leader, if there is one. */
   readonly alive: boolean;
-  /** It is there and has no vote, since part of its data was damaged. Alive, it keeps and acknowledges entries for the leader. */
+  /** True if corrupt data has suspended the voter's vote. It still stores and acknowledges entries while alive. */
   readonly repairing: boolean;
 }
 
-/** What follows from them. */
 export interface QuorumHealth {
-  /** `edge`: it works, and there is a node whose failure would stop it. */
+  /** `edge` means that the group works, but the failure of a single node would stop it. */
   readonly level: 'safe' | 'edge' | 'lost';
-  /** Voters that are alive and have their vote. */
+  /** The number of voters that are alive and can vote. */
   readonly alive: number;
   readonly majority: number;
-  /** Each of these alone would stop it by failing. */
+  /** The voters whose individual failure would stop the group. */
   readonly critical: readonly string[];
-  /** Without their vote, whether they follow yet or not. */
+  /** The voters that are under repair and cannot vote, whether or not they follow the leader yet. */
   readonly repairing: readonly string[];
 }
 
-/**
- * A group with a leader works while a majority acknowledges what it sends, those under repair among them; one without needs a majority
- * of votes to get one.
- */
+/** With a leader, replicas under repair count toward the majority. In an election, they do not. */
 export function computeQuorumHealth(voters: readonly VoterStatus[], leader: string): QuorumHealth {
   const majority = majorityOf(voters.length);
   const alive = voters.filter((voter) => voter.alive);

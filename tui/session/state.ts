@@ -1,58 +1,54 @@
-/** What the screen knows: the types of its state, its limits and its beginning. Ages are kept as moments of the screen's clock. */
+/** The TUI's state: its types, limits and initial value. Times are monotonic readings of `ScreenClock`, in ms. */
 import type { SessionInfo } from '../../protocol/client/types.js';
 import type { GroupState, NodeStateDelta, QueueState } from '../../protocol/node-state.js';
 import type { ProcessState } from '../cluster/types.js';
 import { type EditorState, emptyEditor } from '../editor/editor.js';
 import type { Reply } from './reply.js';
 
-/** What may grow, and how far. The oldest goes first. */
+/** Limits on the parts of the state that grow. The oldest items are dropped first. */
 export const SCREEN_LIMITS = {
   nodes_max: 64,
   feed_events_max: 500,
   output_entries_max: 500,
-  /** Results kept in the output, bytes as `weigh` counts them. The newest is kept whatever its size. */
+  /** Total size of the results in the output, per `estimateBytes`. The latest is kept whatever its size. */
   output_bytes_max: 16 << 20,
-  /** Lines waiting behind the command that runs. More are refused. */
+  /** Lines beyond this limit are rejected rather than queued. */
   queued_lines_max: 1000,
   messages_max: 40,
 } as const;
 
-/** A replica of a group as its node told it last. */
+/** A replica of a Raft group, as its node last reported it. */
 export interface ReplicaView extends GroupState {
-  /** When it took its role. */
+  /** When the replica took its current role. */
   readonly since: number;
-  /** Since when it follows nobody; null while it has a leader. */
+  /** When the replica lost its leader; null while it has one. */
   readonly alone: number | null;
 }
 
-/** What is known of a member. */
 export interface NodeView {
   readonly id: string;
   readonly address: string;
-  /** This terminal's connection to it. */
+  /** The state of this client's connection to the node. */
   readonly link: 'unknown' | 'up' | 'down';
-  /** Since when the link is as it is. */
   readonly linkSince: number;
-  /** Why the link is down. */
   readonly reason: string;
-  /** When it last told its state; null: never. */
+  /** When the node last reported its status; null if it never has. */
   readonly heard: number | null;
-  /** Since when others hold something newer of a group while nothing came from it; null while they do not. */
+  /** When other nodes got ahead of this node's last report in some Raft group; null if none is ahead. */
   readonly overtaken: number | null;
-  /** When it last told of its cache: ages in that count from then. */
+  /** When the node last reported its cache. Ages in that report are relative to this time. */
   readonly cacheTold: number | null;
-  /** The same of locks. */
+  /** When the node last reported its locks. Ages in that report are relative to this time. */
   readonly locksTold: number | null;
-  /** When its process began, as it told. */
+  /** When the node's process started, according to its report. */
   readonly started: number | null;
-  /** Everything else that it told last. */
+  /** The latest reported value of each status field. */
   readonly told: NodeStateDelta;
   readonly groups: Readonly<Record<string, ReplicaView>>;
-  /** Its process, where the keeper is ours. */
+  /** The node's process; null unless this client is attached to its supervisor. */
   readonly process: ProcessView | null;
 }
 
-/** The process of a local node. */
 export interface ProcessView {
   readonly state: ProcessState;
   readonly pid: number | null;
@@ -60,40 +56,34 @@ export interface ProcessView {
   readonly since: number;
 }
 
-/** What an event means, for its mark and colour. */
 export type EventKind = 'up' | 'down' | 'leader' | 'warn' | 'good' | 'process';
 
-/** An event before it gets its number and time. */
+/** An event before it gets its ID and timestamp. */
 export interface NewEvent {
   readonly kind: EventKind;
-  /** A sentence. */
   readonly text: string;
-  /** What follows from the same cause soon after is told in the same event; '' for what stands alone. */
+  /** A merge key: a later event with the same cause soon after replaces this one. '' disables merging. */
   readonly cause: string;
-  /** What follows is told there whenever it comes. */
+  /** If true, events with the same cause are merged however late they occur. */
   readonly lasting?: boolean;
-  /** The groups that have other leaders than before, and these, if that is it. */
+  /** For a leader change, maps each affected Raft group to its new leader. */
   readonly leads?: Readonly<Record<string, string>>;
 }
 
-/** A new event that stands alone. */
 export function createEvent(kind: EventKind, text: string): NewEvent {
   return { kind, text, cause: '' };
 }
 
-/** One line of the feed. */
 export interface LoggedEvent extends NewEvent {
   readonly id: number;
   readonly at: number;
   readonly wall: number;
 }
 
-/** One entry of the output. */
 export type OutputEntry =
   | { readonly form: 'note'; readonly id: number; readonly text: string; readonly tone: 'plain' | 'good' | 'warn' }
-  /** `asked`: it needs a yes before it is run. */
+  /** `asked` is true if the line needs confirmation before it runs. */
   | { readonly form: 'queued'; readonly id: number; readonly line: string; readonly asked: boolean }
-  /** It was taken back before it was run. */
   | { readonly form: 'dropped'; readonly id: number; readonly line: string }
   | {
       readonly form: 'running';
@@ -101,7 +91,6 @@ export type OutputEntry =
       readonly line: string;
       readonly since: number;
       readonly givenUp: boolean;
-      /** How far it is, '' when it does not say. */
       readonly progress: string;
     }
   | {
@@ -109,120 +98,106 @@ export type OutputEntry =
       readonly id: number;
       readonly line: string;
       readonly reply: Reply;
-      /** What its result takes in memory, about, bytes. */
+      /** The approximate memory use of the result, in bytes. */
       readonly weight: number;
     };
 
-/** Asked before a line is run that destroys something. */
+/** A confirmation prompt for a destructive command. */
 export interface Confirmation {
-  /** What is about to happen, one line: `kill n1: one of three nodes goes, without warning`. */
   readonly text: string;
-  /** What is executed then: the line itself or a form of it that carries its yes. */
+  /** The line to execute once confirmed: the original, or a variant that includes the confirmation. */
   readonly line: string;
 }
 
-/** Something asked that has to be answered before anything else. */
+/** A confirmation prompt that blocks all other input until the user responds. */
 export interface PendingConfirmation extends Confirmation {
   readonly purpose: 'run' | 'paste' | 'leave';
-  /** The lines of the paste that was asked about. */
   readonly lines: readonly string[];
 }
 
-/** What a queue had counted when it was last looked at, and how fast that grew, a second. */
+/** A queue's counters at the last sample, and its rates in messages per second. */
 export interface QueueSample {
   readonly at: number;
-  /** What was told of it then. */
   readonly last: QueueState;
   readonly in: number;
   readonly out: number;
 }
 
-/** What is shown while time stands still. */
 export interface RewindState {
-  /** The moment. */
+  /** The displayed time. */
   readonly at: number;
-  /** Entries of the output that came since time was stopped have this number or a greater one. */
+  /** The ID of the first output entry that was added after the rewind began. */
   readonly since: number;
-  /** Entries of the log of the group in focus up to then: they never change, and can be read later. null while they were not. */
+  /** The focused group's log entries up to `at`, which are immutable and can be read later. null until read. */
   readonly log: ScreenState['log'] | null;
-  /** What the screen would show if time went on; absent where it does not go on. */
+  /** The live state; absent during a replay. */
   readonly meanwhile?: ScreenState;
 }
 
-/** A message from one node to another. */
 export interface PeerMessageView {
   readonly from: string;
   readonly to: string;
   readonly text: string;
   readonly sent: number;
-  /** When it arrives; null when it does not. */
+  /** When the message arrives; null if it is lost. */
   readonly due: number | null;
 }
 
-/** The panels that a key opens in a large form. */
 export type PanelName = 'raft' | 'queues' | 'locks' | 'cache' | 'files' | 'events' | 'slowest' | 'messages';
 
-/** Everything on the screen. */
 export interface ScreenState {
   readonly title: string;
   readonly size: { readonly columns: number; readonly rows: number };
-  /** The moment shown: ages count up to it. */
+  /** The displayed time, from which ages are computed. */
   readonly now: number;
-  /** The same by the wall clock. */
+  /** The displayed time as wall-clock time. */
   readonly wall: number;
   readonly began: number;
   readonly nodes: Readonly<Record<string, NodeView>>;
   readonly view: { readonly use: string; readonly focus: string };
   readonly session: SessionInfo;
-  /** The names of the locks that this terminal holds. */
   readonly heldLocks: readonly string[];
   readonly readonly: boolean;
-  /** What each node does, and how far the groups are. */
   readonly work: Readonly<Record<string, RequestRateSample>>;
   readonly progress: CommitProgress;
-  /** Nodes that are away, or came back and are not whole yet. */
+  /** The nodes that are absent or have only recently recovered. */
   readonly outages: Outages;
-  /** Faults in words, as they were told last. */
+  /** The description of all injected faults at the last tick. */
   readonly faults: string;
-  /** Who led each group last, though it may be gone. */
+  /** The last known leader of each Raft group, which may since have failed. */
   readonly leaders: Readonly<Record<string, string>>;
-  /** Queues by name. */
   readonly queues: Readonly<Record<string, QueueSample>>;
   readonly feed: readonly LoggedEvent[];
   readonly output: readonly OutputEntry[];
-  /** Rows that the output is scrolled up from its end. */
+  /** The scroll offset in rows: from the end of the output, or from the top of the help or an open panel. */
   readonly scroll: number;
   readonly editor: EditorState;
   readonly question: PendingConfirmation | null;
   readonly help: boolean;
-  /** The panel that is open in its large form; null for none. */
   readonly open: PanelName | null;
-  /** The newest entries of the log of the group in focus, while that is open. */
+  /** The latest Raft log entries of the focused group, while the Raft panel is open. */
   readonly log: readonly Readonly<Record<string, unknown>>[];
-  /** The newest messages between nodes, newest first. Only a simulator can tell them. */
+  /** The latest messages between nodes, newest first. Only the simulator reports them. */
   readonly messages: readonly PeerMessageView[];
-  /** null while time goes on. */
+  /** The rewind state; null in the live view. */
   readonly past: RewindState | null;
-  /** Number of the next event or entry. */
+  /** The ID of the next event or output entry. */
   readonly nextId: number;
 }
 
-/** What a person makes of the screen: it stays while time stands still, and is in no recording. */
+/** The fields that the user controls. They stay live during a rewind, and are not recorded. */
 const UI_FIELDS = ['size', 'view', 'readonly', 'scroll', 'editor', 'question', 'help', 'open', 'past'] as const;
 type UiState = Pick<ScreenState, (typeof UI_FIELDS)[number]>;
 
-/** What a person has made of this screen. */
 export function pickUiState(state: ScreenState): UiState {
   return Object.fromEntries(UI_FIELDS.map((key) => [key, state[key]])) as unknown as UiState;
 }
 
-/** What was told to this screen. */
 export function pickRecordedState(state: ScreenState): Omit<ScreenState, keyof UiState> {
   const uiFields = new Set<string>(UI_FIELDS);
   return Object.fromEntries(Object.entries(state).filter(([key]) => !uiFields.has(key))) as unknown as ScreenState;
 }
 
-/** A screen that knows nothing yet. */
 export function initialScreenState(title: string, readonly: boolean, now: number): ScreenState {
   return {
     title,
@@ -255,42 +230,40 @@ export function initialScreenState(title: string, readonly: boolean, now: number
   };
 }
 
-/** Why nothing that is shown of a node is what it is now. */
+/** The reason why a node's displayed state is not current. */
 export type NodeAbsence = 'down' | 'silent' | 'connecting' | Exclude<ProcessState, 'running'>;
 
-/** Why a node does not do its part. */
 export type OutageCause = NodeAbsence | 'cut-off';
 
-/** One absence of a node. */
 export interface Outage {
   readonly at: number;
   readonly why: OutageCause;
-  /** The groups that it led. */
+  /** The Raft groups that the node led when the outage began. */
   readonly led: readonly string[];
-  /** Who leads them since, and how long it took until each had a leader, ms; null while one has none. */
+  /** The new leaders, and the time in ms until every group had one; null while any group has none. */
   readonly taken: { readonly by: readonly string[]; readonly ms: number } | null;
-  /** No other node was away meanwhile: what was only in memory has survived in that of another one. */
+  /** True if no other node was absent during the outage, so in-memory writes survived on a backup replica. */
   readonly alone: boolean;
-  /** When it was there again; null while it is away. */
+  /** When the node returned; null while it is absent. */
   readonly back: number | null;
-  /** When it had what the others have; null before that. */
+  /** When the node caught up with the others; null until then. */
   readonly whole: number | null;
 }
 
-/** The last outage of each node, up to some time after it. */
+/** The latest outage of each node, kept until shortly after its recovery. */
 export type Outages = Readonly<Record<string, Outage>>;
 
-/** The highest commit index of each group, as it was lately and a second before that. */
+/** The highest commit index of each Raft group, at the latest sample and one second earlier. */
 export interface CommitProgress {
   readonly at: number;
   readonly newest: Readonly<Record<string, number>>;
   readonly earlier: Readonly<Record<string, number>>;
 }
 
-/** What a node had answered when it was last looked at, and how much a second before that, oldest first. */
+/** A node's request count at the last sample, and its past rates per second, oldest first. */
 export interface RequestRateSample {
   readonly at: number;
-  /** null while it was away, or does not tell. */
+  /** The number of requests served; null if the node was absent or does not report it. */
   readonly served: number | null;
   readonly rates: readonly number[];
 }

@@ -1,28 +1,25 @@
 /**
- * The one store of the screen. It lives outside React: sockets and keys change it at any time, the screen is told at once of
- * what a person did and at most ten times a second of everything else.
+ * The TUI's state store. It lives outside React, because sockets and keys change it at any time. Listeners are notified
+ * of user input immediately, and of other changes at most ten times per second.
  */
 import type { Timer } from '../../protocol/env.js';
 
-/** Shortest time between two notices of new data, ms. */
 export const NOTIFY_INTERVAL_MS_MIN = 100;
 
-/** Time as the screen knows it. */
 export interface ScreenClock {
-  /** Monotonic milliseconds: every age is a difference of these. */
+  /** Monotonic time in ms, from which all ages are computed. */
   now(): number;
-  /** Milliseconds since 1970, for the time of day only. */
+  /** Milliseconds since 1970, used only to display the time of day. */
   wall(): number;
   after(delay_ms: number, task: () => void): Timer;
 }
 
-/** When an action happened. */
+/** When an action happened, in monotonic and wall-clock time. */
 export interface ActionTime {
   readonly at: number;
   readonly wall: number;
 }
 
-/** A store of one state, changed by actions through a pure reducer. */
 export class ReducerStore<State, Action> {
   #state: State;
   readonly #reduce: (state: State, action: Action, stamp: ActionTime) => State;
@@ -32,7 +29,7 @@ export class ReducerStore<State, Action> {
   #timer: Timer | null = null;
   #notifiedAt = Number.NEGATIVE_INFINITY;
 
-  /** `heard` is told of each action before it changes the state. */
+  /** `onAction` is called with each action before the action is applied. */
   constructor(
     initial: State,
     reduce: (state: State, action: Action, stamp: ActionTime) => State,
@@ -45,16 +42,15 @@ export class ReducerStore<State, Action> {
     this.#clock = clock;
   }
 
-  /** The state as it is now. */
   readonly get = (): State => this.#state;
 
-  /** Calls back after changes. Returns the way to stop. */
+  /** Calls `listener` after state changes. Returns a function that unsubscribes. */
   readonly subscribe = (listener: () => void): (() => void) => {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   };
 
-  /** Applies an action. `now` tells the listeners at once (keys, replies), `soon` with the next batch (data). */
+  /** Applies an action. `now` notifies listeners immediately (keys, replies), and `soon` is throttled (data). */
   dispatch(action: Action, when: 'now' | 'soon' = 'now'): void {
     const stamp = { at: this.#clock.now(), wall: this.#clock.wall() };
     this.#onAction(this.#state, action, stamp);
@@ -65,7 +61,6 @@ export class ReducerStore<State, Action> {
     else this.#scheduleNotify();
   }
 
-  /** Ends all notices. */
   close(): void {
     this.#timer?.cancel();
     this.#timer = null;

@@ -1,6 +1,6 @@
 /**
- * Names in two spellings of Unicode: an é is one character, or an e with an accent behind it, as macOS writes the names of files. They look the same, and the
- * screen shows them alike: whoever types one of them means the name that there is.
+ * Resolves typed names to their stored Unicode normalization. An é can be one character (NFC), or an e plus an accent
+ * (NFD, as in macOS file names). Both look alike, so a user who types either means the name that exists.
  */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import type { DeliveryReceipt } from '../../protocol/delivery.js';
@@ -11,7 +11,6 @@ import type { ArgumentKind, ArgumentSpec, FlagSpec, MessageArgument } from '../g
 import { getCommandDefinition, getSupportedFlags, type ParsedCommand } from '../grammar/words.js';
 import type { CommandCall } from './call.js';
 
-/** Is there anything of that name? */
 type ExistenceCheck = (name: string, cluster: Cluster, options: CallOptions) => Promise<boolean>;
 
 const EXISTENCE_CHECKS = {
@@ -27,10 +26,10 @@ const EXISTENCE_CHECKS = {
   file: async (name, cluster, options) => (await cluster.files.versions(name, options)).length > 0,
 } satisfies Record<string, ExistenceCheck>;
 
-/** A name is taken for a pattern there, which others may fit. */
+/** `queue.list` treats the name as a pattern, which other queues can match too. */
 const QUEUES_MAX = 1000;
 
-/** The name that there is of those that look like `name`, else the one in the fewest characters. @throws ConcordError */
+/** Returns the Unicode normalization of `name` that exists, or else the composed one. @throws ConcordError */
 export async function findStoredName(
   kind: keyof typeof EXISTENCE_CHECKS,
   name: string,
@@ -40,7 +39,7 @@ export async function findStoredName(
   const composed = name.normalize('NFC');
   const variants = new Set([composed, name, name.normalize('NFD')]);
   if (variants.size === 1) return name;
-  // A permission usually covers only one spelling.
+  // A permission usually covers only one normalization.
   let permitted: string | undefined;
   for (const variant of variants) {
     try {
@@ -53,10 +52,10 @@ export async function findStoredName(
   return permitted ?? composed;
 }
 
-/** The command with the names that there are. @throws ConcordError */
+/** Replaces each name in the command with its stored normalization. @throws ConcordError */
 export async function withStoredNames<C extends ParsedCommand>(command: C, call: CommandCall): Promise<C> {
   const { line, arguments: args, flags } = command;
-  // Nearly always: nothing in it has two spellings.
+  // Fast path: the line has only one normalization.
   if (line.normalize('NFC') === line && line.normalize('NFD') === line) return command;
   const { fence: _, ...options } = call.callOptions(call.node);
   const resolveName = async (kind: keyof typeof EXISTENCE_CHECKS, name: string) =>

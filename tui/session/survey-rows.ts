@@ -1,4 +1,4 @@
-/** What a survey found, as rows: `nodes`, `groups`, and the numbers of `status`. */
+/** Converts the cluster status into the rows of `nodes` and `groups`, and the numbers of `status`. */
 
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
@@ -13,12 +13,11 @@ import {
   replicasOf,
 } from './survey.js';
 
-/** One row of `nodes`. */
 export interface NodeRow {
   readonly id: string;
   readonly address: string;
   readonly state: string;
-  /** Its part in the group; `none` without a replica of it. */
+  /** The node's role in the Raft group; `none` if it has no replica of the group. */
   readonly role: string | null;
   readonly term: number | null;
   readonly commit: number | null;
@@ -30,7 +29,7 @@ export interface NodeRow {
   readonly zone: string | null;
 }
 
-/** A row for each member, showing its part in `group`. */
+/** Returns a row for each member, with the state of its replica of `group`. */
 export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
   const leader = findLeader(status, group);
   const { zoneOf } = clusterMapOf(status);
@@ -53,7 +52,6 @@ export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
   });
 }
 
-/** True when that member was told to leave the cluster. */
 export function isLeaving({ members }: ClusterStatus, id: string): boolean {
   return members.some(({ state }) => state?.members.some((member) => member.id === id && member.leaving) === true);
 }
@@ -62,33 +60,31 @@ function roleOf({ repairing, installing, role }: GroupState): string {
   return repairing ? 'repairing' : installing ? 'installing' : role;
 }
 
-/** Committed entries that the leader has not seen on `id`: known of nodes that are down, too. */
+/** Returns how many committed entries node `id` lacks according to the leader, even if that node is down. */
 function lagOf(id: string, leader: { id: string; state: GroupState }, replica: GroupState | undefined): number | null {
   if (id === leader.id) return 0;
   const match = ownValue(leader.state.match, id);
   if (match === undefined) return null;
-  // What one under repair acknowledged before may be lost, and the leader may not know yet.
+  // A replica under repair may have lost entries that it acknowledged, and the leader may not know yet.
   return Math.max(0, leader.state.commit - (replica?.repairing ? Math.min(match, replica.last) : match));
 }
 
-/** One row of `groups`. */
 export interface GroupRow {
   readonly group: string;
-  /** Members that vote. */
+  /** The voting members. */
   readonly replicas: readonly string[];
-  /** Members that get all entries and have no vote. */
   readonly learners: readonly string[];
   readonly leader: string | null;
   readonly term: number | null;
   readonly commit: number | null;
   readonly applied: number | null;
-  /** Groups share one log, of which no part is theirs alone. */
+  /** Always null, because all Raft groups share one write-ahead log. */
   readonly bytes: null;
-  /** What is under way in it, null for nothing. */
+  /** Describes the changes in progress in the group; null if there are none. */
   readonly doing: string | null;
 }
 
-/** A row for each of `groups`: as its leader tells, or else the newest that any replica tells. */
+/** Returns a row for each Raft group, from its leader's state or else from its most up-to-date replica. */
 export function groupRows(status: ClusterStatus, groups: readonly string[]): GroupRow[] {
   return groups.map((group) => {
     const replicas = replicasOf(status, group);
@@ -109,13 +105,13 @@ export function groupRows(status: ClusterStatus, groups: readonly string[]): Gro
   });
 }
 
-/** {up, needed, of}: members that are up, that a majority needs, and that there are. */
+/** Returns the number of members that are up, the size of a majority, and the total. */
 export function memberQuorum({ members }: ClusterStatus): { up: number; needed: number; of: number } {
   const of = members.length;
   return { up: members.filter(isUp).length, needed: majorityOf(of), of };
 }
 
-/** `n4 catching up (83%), n2 leaving`, `n3 resyncing`; '' for nothing. `leader`: as its leader tells, if there is one. */
+/** Describes a group's changes in progress: `n4 catching up (83%), n2 leaving`, `n3 resyncing`; '' if none. */
 export function describeActivity(
   replicas: readonly { readonly id: string; readonly state: GroupState }[],
   leader: GroupState | undefined,
@@ -135,9 +131,9 @@ function describeMembershipChange({ aim, voters, match, commit }: GroupState): s
   if (aim === null) return [];
   const joining = aim.filter((id) => !voters.includes(id));
   const leaving = voters.filter((id) => !aim.includes(id));
-  // The step between both sets, or one that concerns learners only.
+  // The group is in joint consensus, or the change affects only learners.
   if (joining.length + leaving.length === 0) return ['membership changing'];
-  // It may have entries already that are not committed yet.
+  // Cap the percentage, because the replica can already have uncommitted entries.
   const percentCaughtUp = (id: string) =>
     commit === 0 ? 100 : Math.floor((100 * Math.min(ownValue(match, id) ?? 0, commit)) / commit);
   return [

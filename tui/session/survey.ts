@@ -1,4 +1,4 @@
-/** Asks every node of the cluster for its state at once. The answers are not of one instant. */
+/** Fetches the status of all nodes concurrently. The responses are not a consistent snapshot. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -10,45 +10,43 @@ import { compareNames } from '../names.js';
 import type { CommandCall } from './call.js';
 import { confirmsPeerUp } from './standing.js';
 
-/** A node that says nothing for so long is called down, ms: to tell its state takes it a few. */
+/** A node that does not respond within this time counts as down. A status request normally takes a few ms. */
 const RESPONSE_TIMEOUT_MS = 2000;
-/** The same for one that this terminal has no connection to; and for how long after its own start it may only not have one yet. */
+/** The shorter timeout for a node without a connection. It applies after this process's startup grace period. */
 const UNCONNECTED_TIMEOUT_MS = 500;
 const STARTUP_GRACE_MS = 5000;
-/** A start takes less, ms, and how often it is looked whether it is over. */
+/** A node with a lower uptime than this counts as still starting. */
 const NODE_STARTUP_MS = 3000;
 const POLL_INTERVAL_MS = 100;
-/** A refusal is an answer too: whoever gives one is there. */
+/** Error codes that prove that the node is up, because the node itself sends them. */
 export const NODE_RESPONSE_CODES: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
 
-/** One member as the survey found it. */
 export interface MemberStatus {
   readonly id: string;
   readonly address: string;
-  /** `up`, `down`, or why it is silent as far as its keeper knows: `paused`, `starting`. `unknown`: its status request has thrown. */
+  /** `up`, `down`, `paused` or `starting` (per the supervisor), or `unknown` if the status request threw. */
   readonly condition: string;
-  /** It did not answer this client, but other members exchange heartbeats with it. Its condition is `unreachable`. */
+  /** Set if the node is unreachable from this client, but other members exchange heartbeats with it. */
   readonly isUpViaPeers?: true;
-  /** Whether its process exists. Absent unless the node runs on this machine. */
+  /** Whether the node's process exists. Absent unless the node runs on this machine. */
   readonly hasProcess?: boolean;
-  /** Replaces the generic advice about a member that does not answer. */
+  /** Replaces the generic advice about a member that does not respond. */
   readonly advice?: string;
-  /** Why its process ended, where its keeper knows; else ''. */
+  /** Why the node's process ended, if its supervisor knows; otherwise ''. */
   readonly reason: string;
-  /** null when it did not answer. */
+  /** null if the node did not respond. */
   readonly state: NodeState | null;
 }
 
-/** All members as the survey found them, sorted by id. */
 export interface ClusterStatus {
-  /** '' while no node has told. */
+  /** The cluster's name; '' if no node has reported it. */
   readonly cluster: string;
-  /** All groups, whether anybody told of them or not. */
+  /** All Raft groups, including those that no node reported. */
   readonly groups: readonly string[];
   readonly members: readonly MemberStatus[];
 }
 
-/** Asks all members; of a cluster that has just been started only once it works. @throws ConcordError UNREACHABLE when not even their names are known */
+/** Waits for a cluster that is just starting. @throws ConcordError UNREACHABLE if no member is known */
 export async function fetchClusterStatus(call: CommandCall): Promise<ClusterStatus> {
   for (;;) {
     const status = await fetchStatusOnce(call);
@@ -58,7 +56,7 @@ export async function fetchClusterStatus(call: CommandCall): Promise<ClusterStat
   }
 }
 
-/** All nodes are new, and do not work together yet: that is what a start looks like, and no trouble. */
+/** True if all nodes have only just started, and are still connecting or electing leaders, which is normal. */
 function isStarting(status: ClusterStatus): boolean {
   const states = status.members.flatMap(({ state }) => state ?? []);
   if (states.length === 0 || states.some(({ started_ms }) => started_ms >= NODE_STARTUP_MS)) return false;
@@ -68,12 +66,12 @@ function isStarting(status: ClusterStatus): boolean {
   return !areAllConnected || status.groups.some((group) => findLeader(status, group) === undefined);
 }
 
-/** Asks all members once, except the `skipped` ones, which count as not answering. @throws ConcordError as `askMembers` */
+/** Queries all members once. `skipped` members count as unresponsive. @throws ConcordError as `queryMembers` */
 export async function fetchStatusOnce(call: CommandCall, skipped: readonly string[] = []): Promise<ClusterStatus> {
   const status = await collectStates(call, skipped);
   const unresponsive = unresponsiveMembers(status);
   if (!unresponsive.some((id) => isUpViaPeers(status, id))) return status;
-  // The replies predate the timeout. A member that hung just before it was asked still looked responsive in them.
+  // Query again, because a member that hung just before the first query still looked responsive to its peers.
   const later = unresponsive.every((id) => skipped.includes(id)) ? status : await collectStates(call, unresponsive);
   const members = later.members.map((member) => {
     const first = status.members.find(({ id }) => id === member.id);
@@ -84,12 +82,11 @@ export async function fetchStatusOnce(call: CommandCall, skipped: readonly strin
   return { ...later, members };
 }
 
-/** The members whose state is missing from a survey. */
 export function unresponsiveMembers({ members }: ClusterStatus): string[] {
   return members.filter(({ state }) => state === null).map(({ id }) => id);
 }
 
-/** True if the member answered, or if other members report that it works. */
+/** True if the member responded, or if other members report that it works. */
 export function isUp({ state, isUpViaPeers }: MemberStatus): boolean {
   return state !== null || isUpViaPeers === true;
 }
@@ -109,7 +106,7 @@ async function collectStates(call: CommandCall, skipped: readonly string[]): Pro
     call.cluster(),
   ]);
   const { groups } = cluster;
-  // A member whose removal finished during the survey is not down.
+  // A member whose removal finished during the query is not down.
   const current = responses.filter(
     ({ id, local }) => local !== undefined || cluster.members.some((node) => node.id === id),
   );
@@ -124,20 +121,21 @@ async function collectStates(call: CommandCall, skipped: readonly string[]): Pro
   return { cluster: name, groups, members };
 }
 
-/** What one member answered. */
 export interface MemberResponse {
   readonly id: string;
   readonly address: string;
-  /** Its process, where its keeper knows it. */
+  /** The member's process, if it has a local supervisor. */
   readonly local: LocalNode | undefined;
-  /** What it said, or why it said nothing. */
+  /** The member's response, or the `ConcordError` of the failed request. */
   readonly response: unknown;
 }
 
-/** A question to the node that the options name. @throws ConcordError */
 export type NodeQuery = (cluster: Cluster, options: CallOptions) => Promise<unknown>;
 
-/** Asks all members the same, sorted by id. @throws ConcordError UNREACHABLE when nobody answers and no keeper knows why; FORBIDDEN; CANCELLED */
+/**
+ * Sends the same request to all members, and returns the responses sorted by ID.
+ * @throws ConcordError UNREACHABLE if no member responds and no supervisor knows why; FORBIDDEN; CANCELLED
+ */
 export async function queryMembers(call: CommandCall, query: NodeQuery): Promise<MemberResponse[]> {
   const [cluster, supervisor] = await Promise.all([call.cluster(), call.supervisor()]);
   const local = new Map((supervisor?.nodes ?? []).map((node) => [node.id, node]));
@@ -164,14 +162,14 @@ export async function queryMembers(call: CommandCall, query: NodeQuery): Promise
 }
 
 /**
- * For how long a node may say nothing before it is called down, ms, `uptime_ms` after the start of this process: a word of the shell asks as soon as the first
- * node has welcomed it, and others are only further away.
+ * Returns the time in ms after which a node counts as down. Early in this process's life, unconnected nodes get the
+ * full timeout: a CLI command starts as soon as one node is connected, and the others may just be further away.
  */
 export function statusTimeoutMs(isConnected: boolean, uptime_ms: number): number {
   return isConnected || uptime_ms < STARTUP_GRACE_MS ? RESPONSE_TIMEOUT_MS : UNCONNECTED_TIMEOUT_MS;
 }
 
-/** True when its keeper knows that there is nobody to answer. */
+/** True if the supervisor knows that the node's process is not running or is paused. */
 export function isStoppedOrPaused(local: LocalNode | undefined): boolean {
   return local !== undefined && (local.pid === null || local.state === 'paused');
 }
@@ -191,7 +189,6 @@ function conditionOf(state: NodeState | null, local: LocalNode | undefined): str
   return local?.state === 'paused' || local?.state === 'starting' ? local.state : 'down';
 }
 
-/** The replicas of a group that answered, with the nodes they are on. */
 export function replicasOf({ members }: ClusterStatus, group: string): { id: string; state: GroupState }[] {
   return members.flatMap(({ id, state }) => {
     const replica = state?.groups[group];
@@ -199,26 +196,26 @@ export function replicasOf({ members }: ClusterStatus, group: string): { id: str
   });
 }
 
-/** The leader of a group: of several that take themselves for it, the one of the highest term is. */
+/** If several replicas claim to lead the group, returns the one with the highest term. */
 export function findLeader(status: ClusterStatus, group: string): { id: string; state: GroupState } | undefined {
   return replicasOf(status, group)
     .filter(({ state }) => state.role === 'leader')
     .sort((a, b) => b.state.term - a.state.term)[0];
 }
 
-/** The id of a group's leader, even if only its followers answered; otherwise null. */
+/** Returns the ID of a group's leader, even if only its followers responded; otherwise null. */
 export function findLeaderId(status: ClusterStatus, group: string): string | null {
   const upViaPeers = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
   const follower = replicasOf(status, group).find(({ state }) => upViaPeers.includes(state.leader));
   return findLeader(status, group)?.id ?? follower?.state.leader ?? null;
 }
 
-/** Members without a connection to `id`, as it says itself. */
+/** Returns the members to which node `id` reports no connection. */
 export function disconnectedPeers(id: string, { members }: NodeState): string[] {
   return members.filter((member) => member.id !== id && !member.connected).map((member) => member.id);
 }
 
-/** Uses the node that has applied most of `c`. `replicas` is null if no node reports it. */
+/** Reads the cluster map from the node that has applied most of `c`. `replicas` is null if no node reports it. */
 export function clusterMapOf({ members }: ClusterStatus): {
   readonly replicas: number | null;
   readonly zoneOf: ZoneLookup;
@@ -231,7 +228,6 @@ export function clusterMapOf({ members }: ClusterStatus): {
   return { replicas: newest?.replicas ?? null, zoneOf: (id) => zones.get(id) ?? '' };
 }
 
-/** A question that sends an admin request to each node. */
 export function adminQuery(request: string, argument: unknown): NodeQuery {
   return async (cluster, options) => (await cluster.admin(request, argument, options)).value;
 }

@@ -1,4 +1,4 @@
-/** Connects a terminal to its cluster when that is first needed: to the local one through its keeper, or to any other by addresses. */
+/** Connects the CLI or TUI to its cluster on first use: locally through the supervisor, or else by address. */
 
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
@@ -12,7 +12,7 @@ import { createLoginEnv, type LoginSource } from './login.js';
 import { OwnLocks } from './own-locks.js';
 import { TargetSelection } from './view.js';
 
-/** Opened once for all who ask; after a failure the next one to ask tries again. */
+/** A value that is opened once for all callers. After a failure, the next caller retries. */
 export class Lazy<T> {
   readonly #open: () => Promise<T>;
   #opening: Promise<T> | null = null;
@@ -22,12 +22,10 @@ export class Lazy<T> {
     this.#open = open;
   }
 
-  /** What was opened; undefined while it is not. */
   get value(): T | undefined {
     return this.#value;
   }
 
-  /** Opens it, or waits until it is open. Rejects as `open` does. */
   get(): Promise<T> {
     this.#opening ??= this.#start();
     return this.#opening;
@@ -44,40 +42,35 @@ export class Lazy<T> {
   }
 }
 
-/** Which cluster a terminal connects to, and how it behaves there. */
 export interface ClusterHandleOptions {
   /** Addresses "host:port"; empty for the local cluster. */
   readonly connect: readonly string[];
-  /** How the terminal logs in. */
   readonly login?: LoginSource;
-  /** The name that the cluster must have; '' when any will do. */
+  /** The name that the cluster must have; '' accepts any. */
   readonly cluster: string;
-  /** '' for a random id. */
+  /** '' for a random client ID. */
   readonly clientId: string;
-  /** Start a temporary local cluster, which is removed when the terminal leaves. */
+  /** Start a temporary local cluster, which is deleted on exit. */
   readonly temp: boolean;
-  /** The configuration and the data folder of the local cluster. Default: the usual ones, as for null. */
+  /** The local cluster's configuration file. null or absent selects the default, as it does for `data`. */
   readonly config?: string | null;
   readonly data?: string | null;
-  /** Which faults may be injected into nodes that this terminal starts. Default: all in a temporary cluster, none in any other. */
+  /** The fault injection mode of nodes that this client starts. Default: on if temporary, otherwise off. */
   readonly faults?: FaultMode;
   /** Number of nodes of a new local cluster. Default: 3. */
   readonly nodes?: number;
-  /** Follow redirects and wait out elections. */
   readonly follow: boolean;
   readonly readonly: boolean;
   readonly timeout_ms: number;
-  /** As in Context. */
+  /** A timeout that also limits commands which have a longer timeout of their own. */
   readonly explicit_timeout_ms?: number;
 }
 
-/** Longest time until a running local node welcomes a client, ms. */
 const LOCAL_CONNECT_TIMEOUT_MS = 30_000;
 
-/** A terminal's connections: to the cluster, and to the keeper of local nodes. */
+/** The connections of a CLI or TUI process: to the cluster, and to the supervisor of local nodes. */
 export class ClusterHandle {
   readonly context: CommandContext;
-  /** Time and sockets of its connections. */
   readonly loginEnv: ReturnType<typeof createLoginEnv>;
   readonly #options: ClusterHandleOptions;
   readonly #supervisor = new Lazy(() => this.#attach());
@@ -86,7 +79,7 @@ export class ClusterHandle {
   constructor(options: ClusterHandleOptions) {
     this.#options = options;
     const { timeout_ms, explicit_timeout_ms, readonly, connect, login = { by: 'variable' } } = options;
-    // Local nodes ask for no login.
+    // Local nodes need no authentication.
     this.loginEnv = connect.length > 0 ? createLoginEnv(login) : { env: realEnv(), secretTemplate: null };
     this.context = {
       secretTemplate: this.loginEnv.secretTemplate,
@@ -98,17 +91,16 @@ export class ClusterHandle {
     };
   }
 
-  /** The cluster, if it is already open. */
+  /** The cluster, if it is already connected. */
   get cluster(): Cluster | undefined {
     return this.#cluster.value;
   }
 
-  /** The keeper, if there is one and it is already attached. */
+  /** The supervisor, if there is one and it is already attached. */
   get supervisor(): Supervisor | undefined {
     return this.#supervisor.value ?? undefined;
   }
 
-  /** The local nodes that stop when this terminal leaves. */
   get nodesStoppedOnExit(): readonly string[] {
     const { supervisor } = this;
     return supervisor?.isLastAttached === true
@@ -116,12 +108,12 @@ export class ClusterHandle {
       : [];
   }
 
-  /** Opens the cluster ahead of the first command. If that fails, the first command gets the error. */
+  /** Starts connecting before the first command. If that fails, the first command gets the error. */
   preconnect(): void {
     this.#cluster.get().catch(() => {});
   }
 
-  /** Closes the connections that are open. One that is still being opened ends with the process. */
+  /** Closes the open connections. A connection that is still being opened ends with the process. */
   async close(): Promise<void> {
     await this.cluster?.close();
     await this.supervisor?.detach();
@@ -132,7 +124,7 @@ export class ClusterHandle {
     if (connect.length > 0) return null;
     const options = { config, data, temp, faults, ...(nodes === undefined ? {} : { nodes }) };
     const supervisor = await attachOrStartSupervisor(options);
-    // No other terminal uses a temporary cluster, so none can take over its keeper's work.
+    // No other client uses a temporary cluster, so none can take over from its supervisor.
     if (temp) return supervisor;
     return new ReconnectingSupervisor(supervisor, {
       findRunning: () => findSupervisor(options),
@@ -155,7 +147,7 @@ export class ClusterHandle {
       nodes,
       follow,
       timeout_ms,
-      // Passing `env` leaves out the thread that keeps sessions alive while the program computes: a terminal never computes for that long.
+      // Passing `env` disables the keepalive thread. That is safe: the CLI never blocks its event loop for long.
       env: this.loginEnv.env,
       ...(cluster === '' ? {} : { cluster }),
       ...(clientId === '' ? {} : { clientId }),
@@ -163,7 +155,7 @@ export class ClusterHandle {
   }
 }
 
-/** Resolves when one of the keeper's nodes runs: a client that connects earlier fails and then pauses. @throws ConcordError START_FAILED */
+/** Waits for a running node, because an earlier connect would fail and back off. @throws ConcordError START_FAILED */
 function waitForRunningNode(supervisor: Supervisor): Promise<void> {
   let unsubscribe = () => {};
   const running = new Promise<void>((resolve, reject) => {

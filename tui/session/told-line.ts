@@ -1,4 +1,4 @@
-/** A line of a recording: one thing that the screen was told, and when. Bytes and dates in it are as in `toJson`. */
+/** Encodes a recorded action and its time as one line of JSON. Bytes and dates are encoded as in `toJson`. */
 import { tryParseCommand } from '../grammar/index.js';
 import { toJson } from '../grammar/write.js';
 import type { RecordedAction } from './reducer.js';
@@ -6,12 +6,11 @@ import type { Reply } from './reply.js';
 import type { OutputEntry } from './state.js';
 import type { ActionTime } from './store.js';
 
-/** What was told, and when. */
 export interface TimedAction extends ActionTime {
   readonly action: RecordedAction;
 }
 
-/** The line. What nodes push is plain data already; answers to commands hold whatever people keep in the cluster. */
+/** Only replies need conversion: node updates are plain JSON already, but replies can contain any stored value. */
 export function encodeAction(action: RecordedAction, { at, wall }: ActionTime): string {
   return JSON.stringify([
     at,
@@ -20,13 +19,12 @@ export function encodeAction(action: RecordedAction, { at, wall }: ActionTime): 
   ]);
 }
 
-/** What a line says. @throws SyntaxError */
+/** @throws SyntaxError */
 export function decodeAction(line: string): TimedAction {
   const [at, wall, action] = JSON.parse(line) as [number, number, RecordedAction];
   return { at, wall, action: isReply(action) ? { ...action, change: mapReply(action.change, decodeReply) } : action };
 }
 
-/** An entry of the output as it is written, and as it is read again. */
 export const encodeEntry = (entry: OutputEntry): OutputEntry =>
   entry.form === 'done' ? mapReply(entry, encodeReply) : entry;
 export const decodeEntry = (entry: OutputEntry): OutputEntry =>
@@ -46,7 +44,7 @@ function encodeReply({ parsed: _, ...reply }: Reply): Reply {
   return { ...reply, result: toJson(reply.result), error: toJson(reply.error) as Reply['error'] };
 }
 
-/** The command is parsed anew: sentences are made from it, by the words of the Concord that shows them. */
+/** Parses the command again, so that the release that replays the recording words its summary. */
 function decodeReply(reply: Reply): Reply {
   const parsed = tryParseCommand(reply.command);
   return { ...reply, ...(parsed === null ? {} : { parsed }), result: fromJson(reply.result) };

@@ -55,7 +55,7 @@ export function computeTolerance(status: ClusterStatus): FailureTolerance {
   const up = new Set(status.members.filter(isUp).map(({ id }) => id));
   const isUsable = (id: string, group: string) =>
     up.has(id) && !replicasOf(status, group).some((replica) => replica.id === id && replica.state.repairing);
-  // The voters of a group are unknown if none of its replicas answered.
+  // The voters of a group are unknown if none of its replicas responded.
   const known = quorums.filter(({ candidates }) => candidates.length > 0);
   const placementMargin = worstMargin(known.map((quorum) => marginOf(quorum, quorum.candidates, zoneOf)));
   const usableIn = ({ candidates, group }: QuorumRule) => candidates.filter((id) => isUsable(id, group));
@@ -71,12 +71,11 @@ export function computeTolerance(status: ClusterStatus): FailureTolerance {
   };
 }
 
-/** The members that are not leaving. */
 export function stayingMembers(status: ClusterStatus): string[] {
   return status.members.map(({ id }) => id).filter((id) => !isLeaving(status, id));
 }
 
-/** The number of shards that are not moving, and have the voters that the replication factor and the zones ask for. */
+/** Counts the shards that are not moving, and whose voters match the replication factor and the zones. */
 export function countPlacedShards(status: ClusterStatus, replicas: number): number {
   const { zoneOf } = clusterMapOf(status);
   const expected = spreadEvenly(domainSizes(stayingMembers(status), zoneOf), replicas).join();
@@ -86,7 +85,7 @@ export function countPlacedShards(status: ClusterStatus, replicas: number): numb
   ).length;
 }
 
-/** null if the `usable` nodes are not a quorum. */
+/** Returns how many more node and zone failures a quorum survives; null if the `usable` nodes are not a quorum. */
 function marginOf(
   { needed, domains }: QuorumRule,
   usable: readonly string[],
@@ -94,7 +93,7 @@ function marginOf(
 ): FailureMargin | null {
   const sizes = domainSizes(usable, zoneOf);
   if (usable.length < needed || sizes.length < domains) return null;
-  // The fewest failures that leave too few domains take all nodes outside the largest ones.
+  // The fewest failures that leave too few domains are those of all nodes outside the `domains - 1` largest.
   const outside = sizes.slice(domains - 1).reduce((sum, size) => sum + size, 0);
   return {
     nodes: Math.min(usable.length - needed, outside - 1),

@@ -1,11 +1,9 @@
-/** Draws a trace: its sentence, and below it a bar for each node, with what happened there and when. */
+/** Renders a trace as text: a summary line, then a timeline bar with annotations for the client and each node. */
 import type { TraceReport, TraceSpan } from '../../protocol/client/types.js';
 import { TRACE_CLIENT } from '../../protocol/waits.js';
 import { fitToWidth } from '../terminal/cells.js';
 
-/** Cells of a bar. */
 const BAR_WIDTH = 28;
-/** What fills a bar, in signs that every terminal has. */
 const SPAN_SYMBOLS: Readonly<Record<TraceSpan['what'], string>> = {
   way: '-',
   disk: '#',
@@ -16,7 +14,6 @@ const SPAN_SYMBOLS: Readonly<Record<TraceSpan['what'], string>> = {
   member: '=',
 };
 
-/** The lines of a trace. */
 export function formatTrace({ text, spans }: TraceReport): string[] {
   const end_us = Math.max(1, ...spans.map(({ at_us, us }) => at_us + us));
   const participants = new Set(spans.map(participantOf));
@@ -28,12 +25,12 @@ export function formatTrace({ text, spans }: TraceReport): string[] {
   return [text, ...rows];
 }
 
-/** Whose bar shows a span. A way belongs to the node that it leads to, so its bar begins when something was sent there. */
+/** Returns the row of a span. Network time goes on the remote node's row, so its bar starts at the send. */
 function participantOf({ what, where, who }: TraceSpan): string {
   return what === 'way' ? (who ?? where) : where;
 }
 
-/** The longest span wins a cell that several share. */
+/** If several spans share a cell, the longest wins. */
 function drawBar(spans: readonly TraceSpan[], end_us: number): string {
   const cells = new Array<string>(BAR_WIDTH).fill(' ');
   for (const { what, at_us, us } of [...spans].sort((a, b) => a.us - b.us)) {
@@ -44,7 +41,7 @@ function drawBar(spans: readonly TraceSpan[], end_us: number): string {
   return cells.join('');
 }
 
-/** What happened at a place, each with the time since the call, ms. */
+/** Returns the annotations of one row, each with its time in ms since the start of the call. */
 function annotate(participant: string, ownSpans: readonly TraceSpan[], allSpans: readonly TraceSpan[]): string[] {
   const notes: [us: number, text: string][] = [];
   const clientHops = ownSpans.filter(({ what, where }) => what === 'way' && where === TRACE_CLIENT);

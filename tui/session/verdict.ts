@@ -1,4 +1,4 @@
-/** The state of the whole cluster in one sentence, and what to type to mend it. Pure. */
+/** Summarizes the cluster's health in one sentence, with the command that fixes it. Pure. */
 
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
@@ -16,18 +16,16 @@ import { absenceOf, activeFaults, countsTowardQuorum, isLive, sortedNodes } from
 import { confirmsPeerUp } from './standing.js';
 import type { NodeView, ScreenState } from './state.js';
 
-/** What is said of the cluster. */
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
-  /** One word or two: `AVAILABLE`, `NO RESPONSE`. */
+  /** The status label, such as `AVAILABLE` or `NO RESPONSE`. */
   readonly label: string;
-  /** What follows it, with its comma or colon: in full, and then in fewer and fewer words. */
+  /** Variants of the text after the label, longest first. Each includes its leading punctuation. */
   readonly texts: readonly [string, ...string[]];
-  /** What mends it, as it can be typed; '' where nothing does, or nothing has to. */
+  /** The command that fixes the problem; '' if there is no such command or no problem. */
   readonly command: string;
 }
 
-/** The worst that holds. */
 export function summarizeHealth(state: ScreenState): HealthSummary {
   const nodes = sortedNodes(state);
   const safety = selectSafety(state);
@@ -48,10 +46,10 @@ const CONNECTING = { level: 'unknown', texts: [''], command: '' } as const;
 
 const isStarting = ({ process }: NodeView) => process?.state === 'starting';
 
-/** True for a node that does its part, or is about to for the first time. */
+/** True if the node is working in the cluster, or is connecting for the first time. */
 function isPresent(state: ScreenState, node: NodeView): boolean {
   const absence = absenceOf(state, node);
-  // This client's own connection does not affect the cluster.
+  // A failure of this client's own connection does not affect the cluster's health.
   if ((absence === 'down' || absence === 'connecting') && isUpViaPeers(state, node.id)) return true;
   return (absence === null && !isIsolated(state, node)) || (absence === 'connecting' && node.heard === null);
 }
@@ -60,7 +58,6 @@ function isUpViaPeers(state: ScreenState, id: string): boolean {
   return sortedNodes(state).some((node) => isLive(state, node) && confirmsPeerUp(node.told, node.groups, id));
 }
 
-/** No node can be reached from here. */
 function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): HealthSummary {
   const reason = nodes.find((node) => node.reason !== '')?.reason ?? '';
   const texts = [` from any node${reason === '' ? '' : `: ${reason}`}`, ' from any node', ''] as const;
@@ -78,7 +75,7 @@ function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: rea
   };
 }
 
-/** The verdict while a software fault has stopped a replica or made replicas differ; otherwise undefined. */
+/** Returns a summary if a software fault has stopped a replica or made replicas differ. */
 function integritySummary(state: ScreenState): HealthSummary | undefined {
   const live = sortedNodes(state).filter((node) => isLive(state, node));
   const hasFault = ({ stopped: stop, differs }: GroupState) => stop !== undefined || differs !== undefined;
@@ -97,10 +94,10 @@ function integritySummary(state: ScreenState): HealthSummary | undefined {
   return { level: 'warn', label: 'AVAILABLE', texts, command: 'health' };
 }
 
-/** Leaders hand groups to each other so that each has its share: between two of them is a moment that nobody notices, ms. */
+/** A leadership transfer for rebalancing leaves a group without a leader for up to this long. */
 const LEADER_TRANSFER_MS = 1000;
 
-/** True while a group has no leader for a moment, though the last one is there. */
+/** True if a group has only just lost its leader and that node is still up, as in a leadership transfer. */
 function isTransferringLeader(state: ScreenState, group: string): boolean {
   const last = ownValue(state.nodes, state.leaders[group] ?? '');
   if (last === undefined || !isPresent(state, last)) return false;
@@ -109,7 +106,6 @@ function isTransferringLeader(state: ScreenState, group: string): boolean {
   );
 }
 
-/** A moment after a leader went, or at the start. */
 function electionSummary(state: ScreenState, leaderless: number): HealthSummary {
   const total = selectGroups(state).length;
   const isNew = Object.keys(state.leaders).length === 0;
@@ -134,7 +130,6 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
   return { level: 'good', label: 'AVAILABLE', texts: [`, ${describeTolerance(safety)} can fail`, ''], command: '' };
 }
 
-/** The certificate that ends first, of those that end soon. */
 function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
   const expiring = nodes.flatMap(({ id, told }) =>
     told.certificate_ends == null ? [] : [{ id, expiresAt: told.certificate_ends }],
@@ -144,7 +139,7 @@ function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
   return [`the certificate of ${first.id} expires on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`];
 }
 
-/** What one more failure would stop; and until when, where nothing that can be typed here mends it. */
+/** Describes what one more failure would stop and, if no command fixes that, for how long. */
 function atRiskTexts(
   state: ScreenState,
   safety: ClusterSafety,
@@ -166,19 +161,18 @@ function atRiskTexts(
 const isFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');
 const formatNodeIds = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
 
-/** True when any node that fails stops everything: nobody has to know which. */
+/** True if the failure of any node would stop all Raft groups, so the summary need not name nodes. */
 function isAllAtRisk(state: ScreenState, { groups }: ClusterSafety): boolean {
   const present = sortedNodes(state).filter((node) => countsTowardQuorum(state, node.id) && !isIsolated(state, node));
   const isFragile = ({ critical }: (typeof groups)[number]) => present.every(({ id }) => critical.includes(id));
   return groups.length === selectGroups(state).length && groups.every(isFragile);
 }
 
-/** One command at a time: the first that helps. */
 function firstRemedy(state: ScreenState, nodes: readonly NodeView[]): string {
   return nodes.map((node) => remedyFor(state, node)).find((command) => command !== '') ?? '';
 }
 
-/** `start n1`, `resume n1`, `heal`; '' where nothing that can be typed here helps. */
+/** Returns the command that recovers a node (`start n1`, `resume n1`, `heal`), or '' if there is none. */
 export function remedyFor(state: ScreenState, node: NodeView): string {
   switch (node.process?.state) {
     case 'stopped':

@@ -3,12 +3,11 @@ import { ownValue } from '../../protocol/records.js';
 import { isLive, sortedNodes } from './selectors.js';
 import type { CommitProgress, NodeView, RequestRateSample, ScreenState } from './state.js';
 
-/** The shortest time over which a rate is taken, ms. */
 export const SAMPLE_INTERVAL_MS = 900;
-/** Seconds that are remembered. */
+/** The number of one-second samples that are kept. */
 const RATES_MAX = 30;
 
-/** The next samples: once a second at most, of all nodes at once. */
+/** Samples the request rates of all nodes together, at most once per second. */
 export function sampleRequestRates(state: ScreenState, at: number): Readonly<Record<string, RequestRateSample>> {
   const last = Object.values(state.work)[0];
   if (last !== undefined && at - last.at < SAMPLE_INTERVAL_MS) return state.work;
@@ -16,7 +15,7 @@ export function sampleRequestRates(state: ScreenState, at: number): Readonly<Rec
     sortedNodes(state).map((node) => {
       const before = ownValue(state.work, node.id);
       const served = isLive(state, node) ? (node.told.served ?? null) : null;
-      // A count that went back is that of another process.
+      // A counter that has decreased belongs to a restarted process.
       const delta = served === null || before?.served == null ? 0 : Math.max(0, served - before.served);
       const rate = before === undefined ? 0 : (1000 * delta) / (at - before.at);
       return [node.id, { at, served, rates: [...(before?.rates ?? []), rate].slice(-RATES_MAX) }];
@@ -24,14 +23,12 @@ export function sampleRequestRates(state: ScreenState, at: number): Readonly<Rec
   );
 }
 
-/** What all nodes did together, second by second. */
 export function totalRates(state: ScreenState): number[] {
   const series = Object.values(state.work).map(({ rates }) => rates);
   const length = Math.max(0, ...series.map((rates) => rates.length));
   return Array.from({ length }, (_, index) => series.reduce((sum, rates) => sum + (rates.at(index - length) ?? 0), 0));
 }
 
-/** The next sample, once a second at most. */
 export function sampleCommitProgress(state: ScreenState, at: number): CommitProgress {
   const { progress } = state;
   if (at - progress.at < SAMPLE_INTERVAL_MS) return progress;
@@ -41,7 +38,7 @@ export function sampleCommitProgress(state: ScreenState, at: number): CommitProg
   return { at, newest, earlier: progress.newest };
 }
 
-/** Entries that the node lacks of those committed a second ago, in all its groups. Newer ones may be in flight. */
+/** Counts the entries committed a second ago that the node lacks, in all its groups. Newer ones may be in flight. */
 export function countMissingEntries({ progress: { earlier } }: ScreenState, { groups }: NodeView): number {
   let missing = 0;
   for (const id in groups) missing += Math.max(0, (earlier[id] ?? 0) - (groups[id]?.commit ?? 0));

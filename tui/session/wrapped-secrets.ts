@@ -1,7 +1,7 @@
 /** Finds secrets that were copied from a terminal that had wrapped them, and so are pasted as two lines. */
 
 const SECRET_PATTERN = /@[\w.-]{1,253}\/([\w-]{43})/g;
-/** The characters of a secret after these are the hash of a public key. */
+/** The first characters of a secret's key are confidential. The rest is the hash of a public key. */
 const CONFIDENTIAL_LENGTH = 22;
 /** Enough of the end of a line to hold the first part of a secret. */
 const TAIL_LENGTH = 300;
@@ -12,7 +12,7 @@ export class WrappedSecretDetector {
   #previousLine = '';
   readonly #prefixes = new Set<string>();
 
-  /** Takes each typed line in order. Returns true if the line holds the rest of a secret that the previous line began. */
+  /** Takes each typed line in order. Returns true if the line continues a secret that the previous line began. */
   add(line: string): boolean {
     const previous = this.#previousLine;
     this.#previousLine = line.trimEnd().slice(-TAIL_LENGTH);
@@ -27,7 +27,7 @@ export class WrappedSecretDetector {
     return false;
   }
 
-  /** Redacts the second parts that `add` has found. `redactSecrets` recognises the first parts by itself. */
+  /** Redacts the continuation lines that `add` has found. `redactSecrets` already recognises the first lines. */
   redact(text: string): string {
     if (this.#prefixes.size === 0) return text;
     return text.replace(new RegExp(`(?:${[...this.#prefixes].join('|')})[\\w-]*`, 'gi'), 'REDACTED');

@@ -1,4 +1,4 @@
-/** Runs a command of the shell that is no word of the terminal, and prints its answer or its error. */
+/** Runs a shell-only subcommand and prints its result or error. */
 import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { OutputWriter } from '../plain/output.js';
@@ -6,7 +6,7 @@ import { renderJson, renderText } from '../plain/render.js';
 import { standardError } from '../plain/standard-streams.js';
 import { errorReply, successReply } from '../session/execute.js';
 
-/** Returns the exit code. `text`: the answer for people. `codeOf`: the exit code of an answer, 0 when left out. */
+/** Resolves with the exit code. `format` renders the result as text, and `exitCodeFor` defaults to 0. */
 export async function runAndReport<T>(
   command: string,
   { json }: Pick<GlobalOptions, 'json'>,
@@ -37,7 +37,7 @@ export async function reportFailure(
   return exitCodeOf(reply);
 }
 
-/** Says to people why there is nothing to see. Returns the exit code. */
+/** Prints an error as text on standard error, even with `--json`. Returns the exit code. */
 export function reportFailureAsText(error: unknown): Promise<number> {
   return reportFailure('', error, { json: false }, standardError());
 }

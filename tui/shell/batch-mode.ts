@@ -1,4 +1,4 @@
-/** `concord run` from the shell: the file, the cluster, the reports, and what becomes of interruptions. */
+/** The `concord run` subcommand: reads batch files, runs them on a cluster, prints reports and handles interrupts. */
 import { once } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import type { BatchClock } from '../batch/attempt.js';
@@ -28,13 +28,10 @@ import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { errorReply } from '../session/execute.js';
 import { supportsColour, supportsUnicode } from '../terminal/environment.js';
 
-/** Letters of a line where nobody says how many there are. */
 const NON_TTY_COLUMNS = 100;
 
-/** Time as it passes. */
 export const realClock: BatchClock = { now: () => performance.now(), sleep: delay };
 
-/** Reads batches and runs them one after the other. Resolves with the exit code. */
 export async function runBatchFiles(
   files: readonly string[],
   options: GlobalOptions & Partial<BatchOptions>,
@@ -60,7 +57,7 @@ export async function runBatchFiles(
     if (typeof batchOrCode === 'number') code = Math.max(code, batchOrCode);
     else batches.push(batchOrCode);
   }
-  // Nothing is run when one of them has a mistake.
+  // Run nothing if any batch file has an error.
   if (code !== EXIT.ok && !check) return code;
   for (const batch of batches) {
     const action = () => (check ? reportValidBatch(batch, options) : runOneBatch(batch, options));
@@ -102,7 +99,7 @@ async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number
       report: (stepResult) => {
         void out.writeLine(options.json ? formatStepJson(stepResult, batch) : formatStep(stepResult, batch, style));
         for (const note of formatStepNotes(stepResult, batch)) void stderr.writeLine(note);
-        // Where nobody reads any more, nobody would see the rest.
+        // Stop the batch if standard output is closed, because its remaining reports would be lost.
         return !out.closed && !(options.stopOnError && stepResult.outcome === 'missed');
       },
       clock: realClock,
@@ -124,7 +121,7 @@ async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number
   return code;
 }
 
-/** Signals for who interrupts: the first time what stands in `finally` is still run, the second not even that, the third does not wait for the nodes. */
+/** The first interrupt still runs the `finally` steps, the second skips them, and the third exits immediately. */
 export function listenForInterrupts(): { interrupt: AbortSignal; hurry: AbortSignal; stopListening: () => void } {
   const [interrupt, hurry] = [new AbortController(), new AbortController()];
   const stopListening = onInterrupt(() => {
@@ -135,13 +132,12 @@ export function listenForInterrupts(): { interrupt: AbortSignal; hurry: AbortSig
   return { interrupt: interrupt.signal, hurry: hurry.signal, stopListening };
 }
 
-/** Sessions for the clients of a batch, and for others. */
 export function createSessions(batch: Batch, target: BatchTarget, options: GlobalOptions): BatchSessions {
   const ttls = new Map(batch.clients.map(({ name, ttl_ms }) => [name, ttl_ms]));
   return new BatchSessions(target, options, (client) => ttls.get(client) ?? null);
 }
 
-/** Opens the sessions' cluster, or leaves it when interrupted meanwhile. @throws ConcordError */
+/** Connects to the target cluster, or returns early if `signal` aborts. @throws ConcordError */
 export async function openSessions(sessions: BatchSessions, target: BatchTarget, signal: AbortSignal): Promise<void> {
   await Promise.race([sessions.open(target, signal), once(signal, 'abort')]);
 }
@@ -150,7 +146,6 @@ function roundTotals(totals: BatchTotals): BatchTotals {
   return { ...totals, ms: Math.round(totals.ms) };
 }
 
-/** What is wrong, for people: all mistakes of a file, or the error. */
 export function formatBatchError(error: unknown, file: string): string {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG' && Array.isArray(error.details['mistakes']))
     return formatBatchErrors(file, error.details['mistakes'] as BatchError[], Number(error.details['count']));

@@ -1,4 +1,4 @@
-/** `concord bench` from the shell: its outputs and its interruption. */
+/** The `concord bench` subcommand: connects a benchmark to the standard streams and to interrupts. */
 import { bench } from '../bench/bench.js';
 import type { BenchKind } from '../bench/options.js';
 import type { GlobalOptions } from '../options.js';
@@ -6,7 +6,7 @@ import { EXIT } from '../plain/exit-code.js';
 import { onInterrupt } from '../plain/line-mode.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 
-/** Runs a bench. The first interruption ends it cleanly, the next one at once. */
+/** Runs a benchmark. The first interrupt stops it gracefully, and the second exits immediately. */
 export async function runBench(kind: BenchKind, options: GlobalOptions): Promise<number> {
   const interruption = new AbortController();
   const stopListening = onInterrupt(() => {

@@ -1,36 +1,30 @@
-/** `concord completion`: what a shell has to know to complete a command line, made of the table of words and the subcommands as they are. */
+/** The `concord completion` subcommand: generates shell completion scripts from the command definitions. */
 import type { Command } from 'commander';
 import { complete, NO_NAMES } from '../grammar/complete.js';
 import { getCommandDefinition, getSupportedFlags, resolveCommandName } from '../grammar/words.js';
 
-/** The shells that there are scripts for. */
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
 
-/** Something that may be typed, with a few words about it. */
 interface CompletionItem {
   readonly text: string;
   readonly help: string;
 }
 
 interface OptionItem extends CompletionItem {
-  /** A value follows it. */
   readonly takesValue: boolean;
 }
 
-/** What may stand behind a subcommand. */
 interface SubcommandItem extends CompletionItem {
   readonly arguments: readonly CompletionItem[];
-  /** Besides those that all have. */
+  /** The subcommand's own options, excluding the shared ones. */
   readonly options: readonly OptionItem[];
 }
 
-/** A shell takes letters of other kinds for its own. */
 const SHELL_SAFE = /^[\w@.-]+$/;
-/** More arguments with names to choose from has no word. */
+/** No command has completable choices after this argument position. */
 const ARGUMENTS_MAX = 4;
 
-/** The script that a shell reads to complete the command lines of `program`. */
 export function generateCompletionScript(shell: Shell, program: Command): string {
   const options = toOptionItems(program).filter(({ text }) => text !== '--version');
   const shared = new Set(options.map(({ text }) => text));
@@ -38,7 +32,6 @@ export function generateCompletionScript(shell: Shell, program: Command): string
   return { bash, zsh, fish }[shell](subcommands, options);
 }
 
-/** One for each spelling; `shared`: the options that all have. */
 function toSubcommandItems(command: Command, shared: ReadonlySet<string>): SubcommandItem[] {
   const name = command.name();
   const choices = [
@@ -72,19 +65,18 @@ function getCommandFlags(name: string): OptionItem[] {
   return flags.map(({ name, help, kind }) => ({ text: `--${name}`, help, takesValue: kind !== 'switch' }));
 }
 
-/** The options that take the next word of the line with them, as a pattern of bash and zsh. */
+/** Returns a bash and zsh `case` pattern that matches the options which take a value. */
 function valueOptionsPattern(options: readonly OptionItem[]): string {
   return options.flatMap(({ text, takesValue }) => (takesValue ? [text] : [])).join('|');
 }
 
-/** What can be said of the arguments of a word without asking a cluster, whatever their position. */
+/** Returns the completions for all argument positions of a command that are known without a cluster. */
 function getStaticChoices(name: string): CompletionItem[] {
   const lines = Array.from({ length: ARGUMENTS_MAX }, (_, i) => `${name} ${'x '.repeat(i)}`);
   const candidates = lines.flatMap((line) => complete(line, line.length, NO_NAMES).candidates);
   return dedupeByText(candidates.filter(({ text }) => SHELL_SAFE.test(text) && !text.startsWith('-')));
 }
 
-/** Each text once, with what is said of it first. */
 function dedupeByText<T extends CompletionItem>(items: readonly T[]): T[] {
   return [...new Map(items.toReversed().map((item) => [item.text, item])).values()].toReversed();
 }
@@ -182,7 +174,6 @@ function fish(subcommands: readonly SubcommandItem[], options: readonly OptionIt
   ].join('\n');
 }
 
-/** A text as all of these shells take it literally. */
 function shellQuote(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,4 +1,4 @@
-/** `concord dashboard` from the shell. */
+/** The `concord dashboard` subcommand. */
 import { runDashboard } from '../dashboard/dashboard.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
@@ -7,7 +7,6 @@ import { standardError } from '../plain/standard-streams.js';
 import { supportsUnicode, systemClock } from '../terminal/environment.js';
 import { reportFailureAsText } from './answered.js';
 
-/** Shows the dashboard until it is left. Resolves with the exit code. */
 export async function runDashboardCommand(options: GlobalOptions): Promise<number> {
   if (!process.stdin.isTTY || !process.stdout.isTTY || process.env['TERM'] === 'dumb') {
     await standardError().writeLine(

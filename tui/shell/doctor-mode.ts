@@ -1,4 +1,4 @@
-/** `concord doctor`: looks at a cluster, and at this machine if nodes of it run here. */
+/** The `concord doctor` subcommand: checks a cluster, and this machine if any of the cluster's nodes run here. */
 import { existsSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
@@ -35,19 +35,18 @@ import type { ClusterStatus } from '../session/survey.js';
 import { fetchMetrics } from '../words/metric-table.js';
 import { runAndReport } from './answered.js';
 
-/** Of fewer syncs a slow one says nothing. */
+/** With fewer fsync samples than this, the p99 latency is not meaningful. */
 const SYNC_SAMPLES_MIN = 1000;
 
-/** What was found, and what was looked at. */
 interface Diagnosis {
   readonly healthy: boolean;
   readonly looked_at: readonly ('cluster' | 'machine')[];
   readonly findings: readonly DoctorFinding[];
-  /** Facts that are no problem, such as the next step of a change of CA. */
+  /** Information that is not a problem, such as the next step of a CA rotation. */
   readonly notes: readonly string[];
 }
 
-/** Says what is wrong and how to mend it. Resolves with 0 when all is well, 1 when something should be looked at, 3 when something does not work. */
+/** Prints problems and remedies. Resolves with 0 if there are none, 1 for warnings, and 3 for errors. */
 export function runDoctor(options: GlobalOptions): Promise<number> {
   return runAndReport('doctor', options, standardOutput(), () => diagnose(options), formatDiagnosis, exitCodeFor);
 }
@@ -57,7 +56,7 @@ function exitCodeFor({ healthy, findings }: Diagnosis): number {
   return healthy ? EXIT.ok : EXIT.failed;
 }
 
-/** @throws ConcordError when there is nothing to look at */
+/** @throws ConcordError if there is no cluster or machine that can be checked */
 async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   const { connect, temp, config, data } = options;
   if (temp) throw new ConcordError('USAGE', 'doctor checks an existing cluster, so it does not accept --temp');
@@ -79,13 +78,13 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
       hasSystemd: hasSystemd(),
     };
     const addresses = connect.length > 0 ? connect : clusterAddresses(node);
-    // Without addresses, a terminal would start the local cluster.
+    // Skip the cluster check if there are no addresses, because connecting would start the local cluster.
     const clusterCheck =
       addresses.length === 0 ? CLUSTER_NOT_CHECKED : await checkCluster({ ...options, connect: addresses }, ownProcess);
     return buildDiagnosis(clusterCheck, await inspectOwnMachine(node.file, clusterCheck.running));
   }
   if (connect.length > 0) return buildDiagnosis(await checkCluster(options), null);
-  // One that does not run is not started: that it does not may be the question.
+  // Do not start a stopped local cluster, because the user may be diagnosing why it is not running.
   const supervisor = await findSupervisor(options);
   if (supervisor === null) return buildDiagnosis(null, await inspectLocalMachine(options, new Map()));
   try {
@@ -96,7 +95,6 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   }
 }
 
-/** What a cluster has answered. */
 interface ClusterCheck {
   readonly findings: readonly DoctorFinding[];
   readonly notes?: readonly string[];
@@ -118,7 +116,7 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
       new AbortController().signal,
       () => ({}),
     );
-    // Each of these waits for the nodes that do not answer.
+    // Run the checks concurrently, because each one waits for unresponsive nodes.
     const [status, { findings, notes }, syncLatencies] = await Promise.all([
       fetchSettledStatus(call),
       checkAuthorities(call),
@@ -150,12 +148,12 @@ async function checkAuthorities(call: CommandCall): Promise<AuthorityReport> {
     return buildAuthorityReport(await fetchAuthorityStatus(await call.cluster()));
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
-    // The user is no operator, or the cluster has no majority, which is a finding already.
+    // Either the user is not an operator, or the cluster has no quorum, which is already a finding.
     return { findings: [], notes: [`certificates and secrets were not checked: ${thrown.message}`] };
   }
 }
 
-/** How long one sync in a hundred takes each node at least, s; without those that have not done enough of them yet. */
+/** Returns each node's p99 fsync latency in seconds, omitting nodes with too few samples. */
 async function fetchSyncLatencies(call: CommandCall): Promise<ReadonlyMap<string, number>> {
   const { result } = await fetchMetrics('concord_disk_sync_seconds', call);
   const counts = result.filter(({ name }) => name.endsWith('_count'));

@@ -1,4 +1,4 @@
-/** `concord drill` from the shell: the files, their clusters one after the other, and the verdicts. */
+/** The `concord drill` subcommand: runs drill files in sequence, each on its cluster, and reports the results. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -39,13 +39,10 @@ import {
   realClock,
 } from './batch-mode.js';
 
-/** The name under which the cluster knows who makes the recording. */
 const RECORDER_CLIENT_NAME = 'witness';
 
-/** Letters before a step: when it ended. */
 const TIME_COLUMN_WIDTH = 8;
 
-/** Plays drills one after the other. Resolves with the exit code. */
 export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
   const reportError = async (error: unknown, file: string): Promise<number> => {
@@ -53,7 +50,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
     await (options.json ? out.writeLine(renderJson(reply)) : stderr.writeLine(formatBatchError(error, file)));
     return exitCodeOf(reply);
   };
-  // All files first: nothing is broken when one of them has a mistake.
+  // Parse all files first, so that no fault is injected if any file has an error.
   const batches: Batch[] = [];
   let code: number = EXIT.ok;
   for (const file of files) {
@@ -63,7 +60,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
       code = Math.max(code, await reportError(error, file));
     }
   }
-  // Nor when the verdicts could not be kept.
+  // Also check that the JUnit report can be written before injecting any fault.
   if (code === EXIT.ok && options.junit !== null) code = await writeReport(options.junit, formatJunit([]), reportError);
   if (code !== EXIT.ok) return code;
 
@@ -99,7 +96,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
   return interrupt.aborted ? EXIT.interrupted : code;
 }
 
-/** Plays a drill on its cluster; null when it was interrupted. @throws ConcordError */
+/** Runs one drill on its cluster. Returns null if it was interrupted. @throws ConcordError */
 async function runOneDrill(
   batch: Batch,
   options: GlobalOptions,
@@ -143,7 +140,7 @@ async function runOneDrill(
   }
 }
 
-/** The file that a recording was written to, or why it was not: a verdict is one without it, too. */
+/** Returns the file's path, or the error instead of throwing, because a drill's result does not need a recording. */
 async function saveRecording(recording: Recording, file: string): Promise<string | Error> {
   try {
     const options = {

@@ -1,4 +1,4 @@
-/** `concord invite` and `concord certs`: what other machines need to become nodes of a cluster. */
+/** The `concord invite` and `concord certs` subcommands, which create the credentials that new nodes need. */
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInvitation, formatInvitation, formatJoinInstructions } from '../../protocol/client/invitation.js';
@@ -11,7 +11,7 @@ import { standardOutput } from '../plain/standard-streams.js';
 import { fetchTrustRoots } from '../session/roots.js';
 import { runAndReport } from './answered.js';
 
-/** Prints an invitation, good for an hour. */
+/** Prints an invitation that is valid for one hour. */
 export async function runInvite(options: GlobalOptions): Promise<number> {
   const handle = createClusterHandle(options);
   const run = async () => {
@@ -34,7 +34,7 @@ export async function runInvite(options: GlobalOptions): Promise<number> {
   return exitCode.finally(() => handle.close());
 }
 
-/** Writes the certificate of a new cluster and its key into a folder, for nodes that are told where they are. */
+/** Writes a new cluster's certificate and key to a directory, for nodes that are configured with their paths. */
 export function runCerts(directory: string, options: GlobalOptions): Promise<number> {
   const run = async () => {
     const paths = pemPathsIn(directory);

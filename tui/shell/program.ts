@@ -1,4 +1,4 @@
-/** The command line of `concord`: its options, and every word as a subcommand. */
+/** Defines the `concord` command line: its options, and a subcommand for every CLI command. */
 import { Argument, Command, CommanderError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
@@ -16,11 +16,10 @@ import { reportFailure } from './answered.js';
 import { generateCompletionScript, SHELLS, type Shell } from './completion.js';
 import { formatExamples, formatProgramHelp } from './shell-help.js';
 
-/** A subcommand that takes the shell's own options wherever they stand and leaves all other words, untouched, to the grammar. */
+/** A subcommand that extracts the shared options at any position and passes the rest to the command parser. */
 export class PassthroughCommand extends Command {
   readonly #getHelpText: () => string;
 
-  /** `help` is its line in the list of subcommands, `explain` what its --help says. */
   constructor(name: string, help: string, getHelpText: () => string) {
     super(name);
     this.#getHelpText = getHelpText;
@@ -28,14 +27,14 @@ export class PassthroughCommand extends Command {
   }
 
   override parseOptions(argv: string[]): { operands: string[]; unknown: string[] } {
-    // Not before: a command line names one word of a hundred, and waits for all of them to be made.
+    // Add the options lazily to speed up startup: only one of about a hundred subcommands is used.
     if (this.options.length === 0) addGlobalOptions(this);
-    // Commander would drop the first `--`, behind which nothing is a flag.
+    // Hide `--` and everything after it from Commander, which would drop the first `--`.
     const dashesIndex = argv.indexOf('--');
     const beforeDashes = dashesIndex === -1 ? argv : argv.slice(0, dashesIndex);
     const { operands, unknown } = super.parseOptions(beforeDashes);
     const args = [...operands, ...unknown, ...argv.slice(beforeDashes.length)];
-    // Commander looks for --help among what is unknown.
+    // Commander looks for `--help` among the unknown options.
     return unknown.includes('--help') ? { operands: [], unknown: ['--help'] } : { operands: args, unknown: [] };
   }
 
@@ -44,39 +43,27 @@ export class PassthroughCommand extends Command {
   }
 }
 
-/** What `concord` can be asked to do; each resolves with the exit code. */
+/** The handlers of the `concord` subcommands. Each resolves with the exit code. */
 export interface ProgramActions {
-  /** Without a word: the screen, or line mode where there is no screen. */
+  /** Runs if no command is given: opens the TUI, or line mode if the TUI cannot be displayed. */
   interact(options: GlobalOptions): Promise<number>;
-  /** Runs lines and ends. */
+  /** Runs the given command lines and exits. */
   run(lines: readonly string[], options: GlobalOptions): Promise<number>;
-  /** Starts the local cluster and leaves it running. */
   up(options: GlobalOptions): Promise<number>;
-  /** Stops the local cluster. */
   down(options: GlobalOptions): Promise<number>;
-  /** Lets another machine become a node, for an hour. */
   invite(options: GlobalOptions): Promise<number>;
-  /** Writes certificate and key of a new cluster into a folder. */
   createCerts(directory: string, options: GlobalOptions): Promise<number>;
-  /** Gives all members a new certificate. */
   renewCerts(options: GlobalOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
-  /** Says what is wrong with cluster and machine, and how to mend it. */
   doctor(options: GlobalOptions): Promise<number>;
-  /** Shows what all nodes do. */
   dashboard(options: GlobalOptions): Promise<number>;
-  /** Measures. */
   bench(kind: BenchKind, options: GlobalOptions): Promise<number>;
-  /** Runs the batches in these files. */
   batch(files: readonly string[], options: GlobalOptions): Promise<number>;
-  /** Plays drills. */
   drill(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number>;
-  /** Shows a recording. */
   replay(file: string, options: GlobalOptions): Promise<number>;
-  /** Runs a program under a lock. */
   withLock(lock: string, program: readonly string[], options: GlobalOptions & WithLockOptions): Promise<number>;
 }
 
-/** Runs `concord` with the words of the shell; `complain` hears what is wrong with them. Resolves with the exit code. @throws CommanderError */
+/** Resolves with the exit code. `writeError` receives usage errors. @throws CommanderError */
 export async function runProgram(
   args: readonly string[],
   version: () => string,
@@ -88,7 +75,6 @@ export async function runProgram(
   return exitCode();
 }
 
-/** Runs a subcommand with its arguments. Resolves with the exit code. */
 type SubcommandAction = (args: string[], options: GlobalOptions) => Promise<number>;
 
 class RootCommand extends Command {
@@ -97,7 +83,7 @@ class RootCommand extends Command {
   }
 }
 
-/** Declares all subcommands and options. `exitCode` returns the code of the action that has run. */
+/** Declares all subcommands and options. `exitCode` returns the exit code of the action that ran. */
 export function createProgram(
   version: () => string,
   actions: ProgramActions,
@@ -129,7 +115,7 @@ export function createProgram(
       try {
         code = await action(command.args, options);
       } catch (error) {
-        // A mode can fail before it reports errors itself, for example on an unreadable secret.
+        // A subcommand can throw before its own error reporting starts, for example on an unreadable secret.
         if (!(error instanceof ConcordError)) throw error;
         const line = joinShellArguments(
           command === program ? command.args : [...getCommandPath(command), ...command.args],
@@ -221,7 +207,7 @@ export function createProgram(
   return { program, exitCode: () => code };
 }
 
-/** The words that select a subcommand, as in `certs renew`. */
+/** Returns the path of names that selects a subcommand, such as `certs renew`. */
 function getCommandPath(command: Command): string[] {
   return command.parent === null ? [] : [...getCommandPath(command.parent), command.name()];
 }
@@ -235,14 +221,14 @@ const EXEC_HELP = [
   'The options are those of `concord --help`.',
 ].join('\n');
 
-/** The commands in the words of `exec`: each one by itself where all of them are commands, else all of them as one. */
+/** Treats each argument of `exec` as one command, unless the arguments are valid only as a single command. */
 export function toExecLines(args: readonly string[]): string[] {
   const isCommand = (line: string) => tryParseCommand(line) !== null;
   const joined = joinShellArguments(args);
   return args.length > 1 && !args.every(isCommand) && isCommand(joined) ? [joined] : [...args];
 }
 
-/** The options given, the later command's over the earlier one's; `usual` as `withAddresses` has it. */
+/** Merges the options of `commands`, with later ones taking precedence. `useDefault` goes to `resolveAddresses`. */
 async function resolveOptions(useDefault: boolean, ...commands: readonly Command[]): Promise<GlobalOptions> {
   const explicit = commands.flatMap((command) =>
     Object.entries(command.opts()).filter(([name]) => command.getOptionValueSource(name) !== 'default'),

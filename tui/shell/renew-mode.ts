@@ -1,6 +1,7 @@
 /**
- * `concord certs renew`: all members get a new certificate, so that whoever has the old key is no node any more. Programs know the nodes by their certificate too.
- * So the first run ends once all members trust the new one, and the next goes on when all programs have a secret for it.
+ * The `concord certs renew` subcommand: rotates the certificate of all members, so that the old key no longer
+ * authenticates a node. Clients also verify nodes by that certificate, so the first run stops once all members trust
+ * the new one, and a second run finishes when all clients have a secret for it.
  */
 import { X509Certificate } from 'node:crypto';
 import { accessSync, constants, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -27,12 +28,10 @@ import { standardOutput } from '../plain/standard-streams.js';
 import { fetchTrustRoots, usersNeedingSecret } from '../session/roots.js';
 import { runAndReport } from './answered.js';
 
-/** Only one renewal at a time: two would make the nodes trust neither certificate in the end. */
+/** Serializes renewals, because two concurrent ones would leave the nodes trusting neither certificate. */
 const RENEWAL_LOCK = 'concord certs renew';
-/** For so long a member may be out of reach in the middle of a step, ms. */
 const UNREACHABLE_MS_MAX = 15_000;
 const RETRY_DELAY_MS = 200;
-/** The member was not reached, or lost the connection before it could answer. */
 const UNREACHABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'TIMEOUT',
@@ -43,7 +42,7 @@ const UNREACHABLE_CODES: ReadonlySet<ErrorCode> = new Set([
 
 export interface RenewalResult {
   readonly members: readonly string[];
-  /** `trust`: programs need new secrets now. `forget`: all is done. */
+  /** The last completed step. After `trust`, clients need new secrets. After `forget`, the renewal is complete. */
   readonly step: 'trust' | 'forget';
 }
 
@@ -66,8 +65,9 @@ export async function runRenew(
 }
 
 /**
- * Takes the members through the steps, from wherever an earlier run has left them. `isReady`: all programs have secrets for the certificate that is trusted already.
- * `trusted` is called once all members trust it, and before any shows it. `isForced`: finish even if users would be locked out.
+ * Runs the renewal steps, resuming where an earlier run stopped. `isReady`: all clients have secrets for the new
+ * certificate. `onTrusted` runs once all members trust it, before any serves it. `isForced`: finish even if users would
+ * be locked out.
  * @throws ConcordError
  */
 export async function renewCertificate(
@@ -89,13 +89,13 @@ export async function renewCertificate(
           'this certificate was issued by an external CA and must be renewed there: see node/docs/certificates.md',
         );
       const isInProgress = [...filesByNode.values()].some((files) => !isStepApplied('forget', files, newest));
-      // Whoever repeats the last line to be sure must not begin anew: no program has a secret for yet another certificate.
+      // Repeating `--yes` must not start another renewal, because no client would have a secret for it.
       if (!isInProgress && isReady)
         throw new ConcordError(
           'INVALID',
           'no renewal is in progress, so the key was not changed: start one with `concord certs renew`, without --yes',
         );
-      // Who cannot replace the files says so now, while nothing has changed yet.
+      // Rewrite the unchanged files first, so that a node that cannot replace them fails before anything changes.
       if (!isInProgress) for (const [id, files] of filesByNode) await members.replaceFiles(id, files);
       const next = isInProgress ? newest : createSelfSigned(name);
       await members.applyStep('trust', next);
@@ -110,7 +110,6 @@ export async function renewCertificate(
   );
 }
 
-/** @throws ConcordError INVALID if a user has no secret for the new certificate */
 async function requireSecrets(cluster: Cluster, { cert }: CertificateWithKey): Promise<void> {
   const users = usersNeedingSecret(keyIdOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
   if (users.length === 0) return;
@@ -133,7 +132,6 @@ class MemberCertificates {
     return this.#cluster.members.map(({ id }) => id).sort(compareNames);
   }
 
-  /** What each has. */
   async readFiles(): Promise<ReadonlyMap<string, PemFiles>> {
     const files = new Map<string, PemFiles>();
     for (const id of this.ids) files.set(id, (await this.#callNode(id, {})) as PemFiles);
@@ -144,7 +142,7 @@ class MemberCertificates {
     await this.#callNode(id, files);
   }
 
-  /** Resolves when all have this step behind them. They are asked again after it: a machine may have joined meanwhile with the files of before. */
+  /** Applies `step` until every member has it, because a node can join with the old files while the step runs. */
   async applyStep(step: RenewalStep, newest: CertificateWithKey): Promise<void> {
     for (;;) {
       const pending = [...(await this.readFiles())].filter(([, files]) => !isStepApplied(step, files, newest));
@@ -153,7 +151,7 @@ class MemberCertificates {
     }
   }
 
-  /** Whatever was asked may be asked again: files are replaced by the same ones. */
+  /** Retries while the member is unreachable. This is safe because replacing the files is idempotent. */
   async #callNode(node: string, argument: object): Promise<unknown> {
     const deadline = performance.now() + UNREACHABLE_MS_MAX;
     for (;;) {
@@ -182,15 +180,15 @@ class MemberCertificates {
   }
 }
 
-/** The terminal itself needs a secret for the new certificate, as programs do. It writes it below the one that is in the file. */
+/** Issues this CLI a secret for the new certificate, and writes it to its secret file after the current one. */
 export async function renewOwnSecret(cluster: Cluster, file: string): Promise<void> {
-  // A pipe was consumed at the login, and cannot store anything. Its user is then listed like any other.
+  // A pipe was consumed at login and cannot store a secret. Its user is then reported like any other user.
   if (!statSync(file).isFile()) return;
   const secrets = parseSecrets(readFileSync(file), `the secret file ${file}`);
   const { current, next } = await fetchTrustRoots(cluster);
   const [first] = secrets;
   if (secrets.some(({ authorityId }) => authorityId.equals(next))) return;
-  // A secret that is drawn and cannot be written down would push out the one that is in use.
+  // Check for write access first, because issuing a secret that cannot be saved could evict the one in use.
   accessSync(file, constants.W_OK);
   const newer = generateSecret(first.user, { tls_name: first.tls_name, authorityId: next });
   await addSecret(cluster, newer, true);

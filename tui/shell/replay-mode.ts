@@ -1,4 +1,4 @@
-/** `concord replay` from the shell: a recording on the screen, without a cluster. */
+/** The `concord replay` subcommand: shows a recording in the TUI, without a cluster. */
 import { readFileSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/system-message.js';
@@ -11,7 +11,6 @@ import { createReplayContext } from '../session/replay-context.js';
 import { supportsFullScreen } from '../terminal/environment.js';
 import { reportFailureAsText } from './answered.js';
 
-/** Shows the recording in `file` until that is left. Resolves with the exit code. */
 export async function runReplay(file: string, options: GlobalOptions): Promise<number> {
   let recording: Recording;
   try {
@@ -26,13 +25,11 @@ export async function runReplay(file: string, options: GlobalOptions): Promise<n
   return showRecording(recording, options.ascii);
 }
 
-/** Shows a recording until that is left. Resolves with the exit code. */
 export async function showRecording(recording: Recording, ascii: boolean): Promise<number> {
   const { runScreen } = await import('../app.js');
   return runScreen(createReplayContext(recording, ascii));
 }
 
-/** @throws ConcordError LOCAL_FILE */
 function readRecordingFile(file: string): Buffer {
   try {
     return readFileSync(file);

@@ -1,4 +1,4 @@
-/** `concord` with the screen. */
+/** Starts the TUI, which `concord` opens if no command is given. */
 import { join } from 'node:path';
 import { resolveConfigFile, resolveDataDirectory } from '../cluster/locate.js';
 import type { GlobalOptions } from '../options.js';
@@ -8,23 +8,20 @@ import { openHistory } from '../session/history-file.js';
 import { createLiveContext } from '../session/screen-context.js';
 import { reportFailureAsText } from './answered.js';
 
-/** The file of the history, in the folder of all data. */
 const HISTORY_FILE = '.history';
 
-/** Nodes that answer do so sooner, ms. */
 const WAITING_NOTICE_MS = 700;
 
-/** Shows the screen until it is left. Resolves with the exit code. */
 export async function runTui(options: GlobalOptions): Promise<number> {
   const handle = createClusterHandle(options);
   handle.preconnect();
   let title: string;
   let noticeTimer: NodeJS.Timeout | undefined;
-  // Ink takes a third of a second to load: the nodes start meanwhile.
+  // Ink takes about 300 ms to load, so load it while the nodes start.
   const appModule = import('../app.js');
   try {
     const supervisor = await handle.context.supervisor();
-    // Local nodes can be watched as they start; others have to be there.
+    // The TUI can show local nodes as they start, but a remote cluster must be connected first.
     if (supervisor === null) {
       const text = `no response from ${options.connect.join(', ')} yet; press Ctrl-C to cancel`;
       noticeTimer = setTimeout(() => void standardError().writeLine(text), WAITING_NOTICE_MS);
@@ -43,7 +40,7 @@ export async function runTui(options: GlobalOptions): Promise<number> {
   return runScreen(createLiveContext(handle, { title, history, ascii: options.ascii, readonly: options.readonly }));
 }
 
-/** A temporary cluster leaves nothing behind, its history neither. */
+/** Returns null for a temporary cluster, which must not leave any files behind. */
 async function getHistoryPath({ temp, config, data }: GlobalOptions): Promise<string | null> {
   return temp ? null : join(await resolveDataDirectory(resolveConfigFile(config), data), HISTORY_FILE);
 }

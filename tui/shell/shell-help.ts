@@ -6,7 +6,7 @@ import { getCommandDefinition } from '../grammar/words.js';
 
 const HELP_WIDTH = 80;
 
-/** With the lines around them, these must fit in a terminal of 24 rows. */
+/** These commands and the help text around them must fit in a terminal of 24 rows. */
 const COMMON_COMMANDS: readonly SubcommandName[] = [
   'up',
   'down',
@@ -44,7 +44,6 @@ export function formatExamples(name: ShellOnlyName): string {
   return ['Examples:', ...SHELL_EXAMPLES[name].map((example) => `  ${example}`)].join('\n');
 }
 
-/** The most common commands first, then all commands by topic, then the options and exit codes. */
 export function formatProgramHelp(program: Command): string {
   const descriptions = new Map(program.commands.map((command) => [command.name(), command.description()]));
   const nameWidth = Math.max(...[...descriptions.keys()].map((name) => name.length));

@@ -1,4 +1,4 @@
-/** `concord up` and `concord down`: the local cluster without a terminal that stays. */
+/** The `concord up` and `concord down` subcommands, which start and stop the local cluster in the background. */
 import { ConcordError } from '../../protocol/errors.js';
 import { attachOrStartSupervisor, stopLocalCluster } from '../cluster/attach.js';
 import type { LocalNode, Supervisor } from '../cluster/types.js';
@@ -8,7 +8,7 @@ import type { OutputWriter } from '../plain/output.js';
 import { formatTable } from '../words/table.js';
 import { runAndReport } from './answered.js';
 
-/** Starts the local cluster, tells of its nodes when all are up or one has failed, and leaves it running. */
+/** Starts the local cluster and leaves it running. Prints its nodes once each has started or failed. */
 export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
   const { config, data, temp } = options;
   const start = async () => {
@@ -28,10 +28,10 @@ export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
   return runAndReport('up', options, out, start, formatTable);
 }
 
-/** The nodes once none of them is starting any more. Those that had failed are tried again: what was wrong may be mended. */
+/** Restarts failed nodes, in case the cause has been fixed, and resolves once no node is still starting. */
 export async function awaitNodesStarted(supervisor: Supervisor): Promise<readonly LocalNode[]> {
   const failed = supervisor.nodes.filter((node) => node.state === 'failed');
-  // Why one fails again stands in its state.
+  // Ignore errors here, because a node that fails again has the reason in its state.
   await Promise.all(failed.map(({ id }) => supervisor.control('start', id).catch(() => {})));
   return new Promise((resolve) => {
     const check = (nodes: readonly LocalNode[]) => {
@@ -42,7 +42,6 @@ export async function awaitNodesStarted(supervisor: Supervisor): Promise<readonl
   });
 }
 
-/** @throws ConcordError when a node has failed, with what became of the others */
 export function throwIfNodeFailed(nodes: readonly LocalNode[]): void {
   const failures = nodes.filter((node) => node.state === 'failed').map((node) => `${node.id}: ${node.reason}`);
   if (failures.length === 0) return;
@@ -51,7 +50,7 @@ export function throwIfNodeFailed(nodes: readonly LocalNode[]): void {
   throw new ConcordError('START_FAILED', `${failures.join('; ')}${running.length === 0 ? '' : runningNote}`);
 }
 
-/** Stops the local cluster, whoever uses it. */
+/** Stops the local cluster, even if other clients are using it. */
 export function down(options: GlobalOptions, out: OutputWriter): Promise<number> {
   const format = ({ stopped }: { stopped: boolean }) =>
     stopped ? 'the local cluster has stopped' : 'no local cluster was running';
@@ -62,7 +61,7 @@ export function down(options: GlobalOptions, out: OutputWriter): Promise<number>
   return runAndReport('down', options, out, stop, format);
 }
 
-/** @throws ConcordError when the options are about something else than the local cluster, which would be started or stopped unasked */
+/** Rejects `--connect`, `--temp` and `--readonly`, so that the local cluster is not started or stopped by accident. */
 function requireLocalTarget(command: string, { connect, temp, readonly }: GlobalOptions): void {
   if (connect.length > 0)
     throw new ConcordError(

@@ -1,4 +1,4 @@
-/** `concord with-lock` from the shell: gets the lock, runs the program, gives the lock back. */
+/** The `concord with-lock` subcommand: acquires a lock, runs a program, and releases the lock. */
 import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
 import { discountClockDrift } from '../../protocol/clock.js';
@@ -17,7 +17,7 @@ import type { WithLockOptions } from '../with-lock/options.js';
 import { ignoreSignals, onDirectSignals } from '../with-lock/signals.js';
 import { reportFailure } from './answered.js';
 
-/** Runs `program` under the lock `name`. Resolves with the exit code; what goes wrong is told on stderr. */
+/** Runs `program` while holding the lock `name`. Prints errors to standard error and resolves with the exit code. */
 export async function runWithLock(
   name: string,
   program: readonly string[],
@@ -26,7 +26,7 @@ export async function runWithLock(
   const stderr = standardError();
   let handle: ClusterHandle | undefined;
   const reportError = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, stderr);
-  // Whoever asks this process to end is heard where it has something to end; it must not go with the lock in its hands.
+  // Signals must not kill this process while it holds the lock. Each step that can be cancelled handles them.
   const stopIgnoring = ignoreSignals();
   try {
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
@@ -35,7 +35,7 @@ export async function runWithLock(
     return held === null ? EXIT.interrupted : await runUnderLock(held, program, options, { stderr, reportError });
   } catch (error) {
     const code = await reportError(error);
-    // The program was not started: that is sure, whatever became of the lock.
+    // Even if the outcome of the lock request is unknown, the program definitely did not start.
     return code === EXIT.unknown ? EXIT.failed : code;
   } finally {
     await handle?.close().catch(reportError);
@@ -43,13 +43,12 @@ export async function runWithLock(
   }
 }
 
-/** What is held, and where. */
 interface AcquiredLock {
   readonly lock: Lock;
   readonly cluster: Cluster;
 }
 
-/** The lock, or null when this process was interrupted meanwhile. @throws ConcordError */
+/** Returns null if this process is interrupted while it waits for the lock. @throws ConcordError */
 async function acquireLock(
   name: string,
   handle: ClusterHandle,
@@ -78,7 +77,7 @@ async function acquireLock(
 
 interface ErrorReporter {
   readonly stderr: OutputWriter;
-  /** Tells an error; its exit code. */
+  /** Prints an error and resolves with its exit code. */
   reportError(error: unknown): Promise<number>;
 }
 
@@ -111,7 +110,7 @@ async function runUnderLock(
   return EXIT.failed;
 }
 
-/** Gives the lock back: null, or the error that tells how it had been lost before. */
+/** Releases the lock. Returns the LOCK_LOST error if the lock had already been lost, and otherwise null. */
 async function releaseLock(
   lock: Lock,
   timeout_ms: number,
@@ -121,7 +120,7 @@ async function releaseLock(
     await lock.release({ timeout_ms });
   } catch (error) {
     if (error instanceof ConcordError && error.code === 'LOCK_LOST') return error;
-    // It goes with the session, which ends next.
+    // Only report the error: the session ends next, which releases the lock.
     await reportError(error);
   }
   return null;

@@ -1,12 +1,12 @@
-/** How many cells of a terminal a text takes, and cutting it to a number of cells. For sanitised text only. */
+/** Measures, truncates and wraps text by its width in terminal cells. The text must be sanitized. */
 
 const segmenter = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
-/** Letters of one cell each that never join: ASCII, Latin, punctuation, box drawing, blocks. */
+/** Matches text of one-cell characters that never combine: ASCII, Latin, punctuation, box drawing and blocks. */
 const SINGLE_WIDTH_TEXT = /^[\x20-\x7e\xa1-\xac\xae-\u02ff\u2010-\u2027\u2030-\u205e\u2500-\u25fc]*$/;
 const EMOJI = /^\p{Emoji_Presentation}$/u;
 const ZERO_WIDTH = /^[\p{Mn}\p{Me}]$/u;
 
-/** First and last code points of what takes two cells, emoji aside. Gaps that are not assigned are run over. */
+/** Code point ranges of double-width characters, except emoji. The ranges can include unassigned gaps. */
 const WIDE_RANGES: readonly (readonly [number, number])[] = [
   [0x1100, 0x115f],
   [0x2329, 0x232a],
@@ -30,28 +30,24 @@ const WIDE_RANGES: readonly (readonly [number, number])[] = [
   [0x20000, 0x3fffd],
 ];
 
-/** One grapheme and the cells it takes. */
 export interface Grapheme {
   readonly text: string;
   readonly width: number;
 }
 
-/** The graphemes of a text with their widths. */
 export function splitGraphemes(text: string): Grapheme[] {
   if (SINGLE_WIDTH_TEXT.test(text)) return Array.from(text, (character) => ({ text: character, width: 1 }));
   return Array.from(segmenter.segment(text), ({ segment }) => ({ text: segment, width: graphemeWidth(segment) }));
 }
 
-/** The cells that a text takes. */
 export function displayWidth(text: string): number {
   if (SINGLE_WIDTH_TEXT.test(text)) return text.length;
   return splitGraphemes(text).reduce((sum, grapheme) => sum + grapheme.width, 0);
 }
 
-/** UTF-16 units that a grapheme has at most: a letter and its marks. Cutting a text into graphemes is slow, so only what can be shown is. */
+/** The maximum UTF-16 length of a grapheme. Segmenting is slow, so only the part that can be displayed is segmented. */
 const GRAPHEME_UNITS_MAX = 10;
 
-/** The text in at most `width` cells: as it is, or its beginning and `mark`. */
 export function truncateEnd(text: string, width: number, ellipsis = '…'): string {
   if (width <= 0) return '';
   const prefix = text.slice(0, GRAPHEME_UNITS_MAX * (width + 1));
@@ -68,7 +64,6 @@ export function truncateEnd(text: string, width: number, ellipsis = '…'): stri
   return kept + ellipsis;
 }
 
-/** The text in at most `width` cells: as it is, or `mark` and its end. */
 export function truncateStart(text: string, width: number, ellipsis = '…'): string {
   const end = text.slice(-GRAPHEME_UNITS_MAX * (width + 1));
   if (end.length === text.length && displayWidth(text) <= width) return text;
@@ -82,14 +77,13 @@ export function truncateStart(text: string, width: number, ellipsis = '…'): st
   return ellipsis + kept;
 }
 
-/** The text in exactly `width` cells: cut, or padded behind (or before, for numbers). */
 export function fitToWidth(text: string, width: number, align: 'left' | 'right' = 'left', ellipsis = '…'): string {
   const truncated = truncateEnd(text, width, ellipsis);
   const padding = ' '.repeat(Math.max(0, width - displayWidth(truncated)));
   return align === 'left' ? truncated + padding : padding + truncated;
 }
 
-/** The text in lines of at most `width` cells, broken at spaces where there are some. At most `lines_max` lines. */
+/** Wraps the text into at most `lines_max` lines of `width` cells, preferably at spaces. */
 export function wrapText(text: string, width: number, lines_max: number): string[] {
   const lines: string[] = [];
   let rest = text;
@@ -104,11 +98,11 @@ export function wrapText(text: string, width: number, lines_max: number): string
   return lines;
 }
 
-/** All of a text in lines of at most `width` cells, however long it is; broken behind commas and spaces where there are some. */
+/** Wraps the whole text into lines of at most `width` cells, preferably after commas and spaces. */
 export function wrapAll(text: string, width: number): string[] {
   const lines: string[] = [];
   for (let at = 0; at < text.length; at += lines.at(-1)?.length ?? 1) {
-    // With the letter behind it, which may be a mark on the last one.
+    // Test one more character, which may be a combining mark on the last one.
     const isPlain = SINGLE_WIDTH_TEXT.test(text.slice(at, at + width + 1));
     const prefix = isPlain ? text.slice(at, at + width) : fittingPrefix(text.slice(at, at + 2 * width), width);
     const end = Math.max(prefix.lastIndexOf(' '), prefix.lastIndexOf(',')) + 1;
@@ -117,7 +111,7 @@ export function wrapAll(text: string, width: number): string[] {
   return lines;
 }
 
-/** As many graphemes as fit, at least one. */
+/** Returns as many leading graphemes as fit in `width` cells, but at least one. */
 function fittingPrefix(text: string, width: number): string {
   let usedWidth = 0;
   let prefix = '';

@@ -2,24 +2,22 @@
 
 type EnvVariables = Readonly<Record<string, string | undefined>>;
 
-/** True when a screen can be drawn, and read: not on a terminal that cannot move its cursor, nor by a screen reader (Ink's own setting). */
+/** False if the terminal cannot move its cursor, or if Ink's screen reader setting is on. */
 export function supportsFullScreen(env: EnvVariables): boolean {
   return env['TERM'] !== 'dumb' && env['INK_SCREEN_READER'] !== 'true';
 }
 
-/** True when the terminal shows letters outside ASCII: its locale is UTF-8 and it is not the Linux console. */
+/** True if the locale is UTF-8 and the terminal is neither the Linux console nor dumb. */
 export function supportsUnicode(env: EnvVariables): boolean {
   if (env['TERM'] === 'linux' || env['TERM'] === 'dumb') return false;
   const locale = env['LC_ALL'] || env['LC_CTYPE'] || env['LANG'] || '';
   return /utf-?8/i.test(locale);
 }
 
-/** True unless colours are unwanted (NO_COLOR, set to anything) or the terminal has none. */
 export function supportsColour(env: EnvVariables): boolean {
   return !env['NO_COLOR'] && env['TERM'] !== 'dumb';
 }
 
-/** The clock of this machine, as the screen and the dashboard know it. */
 export const systemClock = {
   now: () => performance.now(),
   wall: () => Date.now(),

@@ -1,36 +1,34 @@
 /**
- * The stdout that Ink is given. Ink hands over whole frames (its debug mode); this writes only the rows that changed, each at
- * its absolute address, at most 30 times a second, between the marks of synchronised output. So nothing flickers, the full
- * height can be used, and the cursor stands where the person types.
+ * The stdout that Ink writes whole frames to, in its debug mode. Only changed rows reach the terminal, at absolute
+ * positions, at most 30 times per second and as synchronized output. This avoids flicker, allows the full height to be
+ * used, and keeps the cursor at the prompt.
  */
 import { EventEmitter } from 'node:events';
 import type { Timer } from '../../protocol/env.js';
 
-/** What is written to: a terminal, or a capture in tests. */
+/** A terminal, or a capture in tests. */
 export interface TerminalOutput {
-  /** Size in cells; 0 or absent while it is not known. */
+  /** The width in cells; 0 or absent while it is unknown. */
   readonly columns?: number;
   readonly rows?: number;
-  /** False asks to wait for `drain`. */
+  /** Returns false if the caller must wait for `drain`. */
   write(text: string): boolean;
   once(event: 'drain', listener: () => void): unknown;
   on(event: 'resize', listener: () => void): unknown;
   off(event: 'resize' | 'drain', listener: () => void): unknown;
 }
 
-/** Monotonic time and one-shot timers. */
 export interface FrameClock {
   now(): number;
   after(delay_ms: number, task: () => void): Timer;
 }
 
-/** A place on the screen, counted from 0. */
 export interface CursorPosition {
   readonly row: number;
   readonly column: number;
 }
 
-/** Where the screen's picture goes: what Ink asks of a stdout when it hands over whole frames, and the cursor. */
+/** The part of a stdout that Ink needs to write whole frames, plus cursor control. */
 export interface FrameSink {
   readonly columns: number;
   readonly rows: number;
@@ -40,7 +38,6 @@ export interface FrameSink {
   off(event: 'resize', listener: () => void): unknown;
 }
 
-/** Shortest time between two paints, ms. */
 const PAINT_INTERVAL_MS_MIN = 33;
 const DEFAULT_SIZE = { columns: 80, rows: 24 };
 
@@ -51,7 +48,7 @@ const HIDE_CURSOR = `${CSI}?25l`;
 const SHOW_CURSOR = `${CSI}?25h`;
 const CLEAR = `${CSI}0m${CSI}2J`;
 
-/** Paints frames as differences. Emits `resize` as Ink expects it. */
+/** Paints only the differences between frames. Emits `resize` as Ink expects. */
 export class FrameWriter extends EventEmitter implements FrameSink {
   readonly #terminal: TerminalOutput;
   readonly #clock: FrameClock;
@@ -72,36 +69,33 @@ export class FrameWriter extends EventEmitter implements FrameSink {
     terminal.on('resize', this.#onResize);
   }
 
-  /** Width in cells. */
   get columns(): number {
     return this.#terminal.columns || DEFAULT_SIZE.columns;
   }
 
-  /** Height in cells. */
   get rows(): number {
     return this.#terminal.rows || DEFAULT_SIZE.rows;
   }
 
-  /** Takes the next whole frame. What came before it and was not painted yet is dropped. */
+  /** Accepts the next whole frame, replacing any frame that has not been painted yet. */
   write(frame: string): boolean {
     this.#frame = frame;
     this.#schedulePaint();
     return true;
   }
 
-  /** Where the cursor stands from the next paint on; null hides it. */
+  /** Sets the cursor position for the next paint. null hides the cursor. */
   setCursor(position: CursorPosition | null): void {
     this.#cursor = position;
     this.#schedulePaint();
   }
 
-  /** Paints everything again: after a resize, or when something else wrote on the screen. */
+  /** Repaints the whole screen, as is needed after a resize or after other output has overwritten it. */
   repaint(): void {
     this.#needsClear = true;
     this.#schedulePaint();
   }
 
-  /** Writes nothing from here on. */
   close(): void {
     this.#isOpen = false;
     this.#timer?.cancel();
@@ -144,7 +138,7 @@ export class FrameWriter extends EventEmitter implements FrameSink {
   }
 }
 
-/** What turns the rows shown into the rows wanted. Erasing comes first: erasing behind a full row may eat its last cell. */
+/** Returns the codes that redraw changed rows. Erasing comes first, or it could remove a full row's last cell. */
 function diffRows(painted: readonly string[], next: readonly string[]): string {
   let text = '';
   for (let row = 0; row < Math.max(painted.length, next.length); row++) {

@@ -1,12 +1,10 @@
-/** Key events, and which key each control sequence is. */
+/** Defines key events, and maps terminal control sequences to them. */
 
-/** What a person did. */
 export type KeyEvent =
-  /** Printable text, one or more characters. */
   | { readonly kind: 'text'; readonly text: string }
-  /** A key by its name: `enter`, `ctrl+a`, `alt+backspace`, `ctrl+left`, `f1`. */
+  /** A named key: `enter`, `ctrl+a`, `alt+backspace`, `ctrl+left`, `f1`. */
   | { readonly kind: 'key'; readonly name: string }
-  /** A bracketed paste as one, line ends as `\n`. `cut` when it was longer than allowed and its end is missing. */
+  /** A whole bracketed paste, with `\n` line endings. It is truncated if it exceeds the size limit. */
   | { readonly kind: 'paste'; readonly text: string; readonly isTruncated: boolean };
 
 const KEYS_BY_LETTER: Readonly<Record<string, string>> = {
@@ -46,10 +44,9 @@ const KEYS_BY_NUMBER: Readonly<Record<number, string>> = {
   24: 'f12',
 };
 
-/** The Linux console's first five function keys, ESC [ [ letter. */
+/** The Linux console sends F1 to F5 as ESC [ [ and a letter. */
 const LINUX_CONSOLE_KEYS: Readonly<Record<string, string>> = { A: 'f1', B: 'f2', C: 'f3', D: 'f4', E: 'f5' };
 
-/** Keys that the CSI-u form gives by their code points. */
 const KEYS_BY_CODE_POINT: Readonly<Record<number, string>> = {
   9: 'tab',
   13: 'enter',
@@ -61,8 +58,8 @@ const KEYS_BY_CODE_POINT: Readonly<Record<number, string>> = {
 const PASTE_BEGIN = 200;
 
 /**
- * The event of a control sequence, given without its escape: `[1;5C` is `ctrl+right`. null for what is no key: mouse and
- * focus reports, answers of the terminal. A paste event stands for the beginning of a paste and is empty.
+ * Decodes a control sequence without its ESC: `[1;5C` is `ctrl+right`. Returns null for mouse reports, focus reports
+ * and terminal responses. The start of a paste yields an empty paste event.
  */
 export function decodeSequence(sequence: string): KeyEvent | null {
   const final = sequence.at(-1) ?? '';
@@ -89,7 +86,6 @@ function keyEvent(name: string | undefined, modifiers: number): KeyEvent | null 
   return { kind: 'key', name: prefix + name };
 }
 
-/** The CSI-u form: a code point and modifiers. */
 function decodeCsiU(code: number, modifiers: number): KeyEvent | null {
   const named = KEYS_BY_CODE_POINT[code];
   if (named !== undefined && (named !== 'space' || modifiers > SHIFT)) return keyEvent(named, modifiers);

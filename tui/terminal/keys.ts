@@ -1,12 +1,8 @@
-/**
- * Turns the raw bytes of a terminal into key events. A state machine without a clock: bytes go in, events come out, and
- * `flush` says that nothing followed in time. Bytes may be cut anywhere: inside a character, a sequence or a paste.
- */
+/** Decodes raw terminal input, which can be split at any byte, into key events. The caller handles timeouts. */
 import { decodeSequence, type KeyEvent } from './key-event.js';
 
-/** Bytes kept of a paste. */
 export const PASTE_BYTES_MAX = 1 << 20;
-/** A control sequence longer than this is noise and dropped, bytes. */
+/** A longer control sequence is dropped as noise. */
 const SEQUENCE_BYTES_MAX = 256;
 
 const ESC = 0x1b;
@@ -19,32 +15,26 @@ interface DecodeStep {
   readonly event: KeyEvent | null;
 }
 
-/** More bytes are needed to tell. */
 const INCOMPLETE = 'wait';
 
-/** Reads key events from chunks of bytes. */
 export class KeyReader {
   #buffered: Buffer = Buffer.alloc(0);
   #paste: { chunks: Buffer[]; bytes: number; isTruncated: boolean } | null = null;
-  /** The last byte was a CR: an LF right behind it belongs to it. */
+  /** True if the last byte was a CR, so that an LF directly after it is skipped. */
   #isAfterCr = false;
 
-  /**
-   * What is unfinished: a sequence that has to go on within some 50 ms or was the escape key, or a paste whose end has to come
-   * while its bytes do. Call `flush` when nothing follows in time.
-   */
+  /** The kind of incomplete input, if any. The caller must `flush` if no more bytes arrive in time. */
   get pending(): 'sequence' | 'paste' | null {
     if (this.#paste !== null) return 'paste';
     return this.#buffered.length > 0 ? 'sequence' : null;
   }
 
-  /** The events that these bytes complete. */
   push(chunk: Uint8Array): KeyEvent[] {
     this.#buffered = this.#buffered.length === 0 ? Buffer.from(chunk) : Buffer.concat([this.#buffered, chunk]);
     return this.#read(false);
   }
 
-  /** Nothing followed in time: what waits is what it is. A lone escape is the escape key, a paste without an end has ended. */
+  /** Completes pending input after a timeout: a lone ESC is the Escape key, and an unterminated paste ends. */
   flush(): KeyEvent[] {
     if (this.#paste === null) return this.#buffered.length > 0 ? this.#read(true) : [];
     this.#buffered = Buffer.concat([this.#buffered, PASTE_END]);
@@ -79,7 +69,7 @@ export class KeyReader {
     return events;
   }
 
-  /** Takes what belongs to the paste; keeps back what may be the beginning of its end mark. Returns the bytes used. */
+  /** Consumes pasted bytes, except a possible prefix of the end marker. Returns the number of bytes consumed. */
   #readPaste(at: number, events: KeyEvent[]): number {
     const paste = this.#paste;
     if (!paste) return 0;
@@ -100,7 +90,6 @@ export class KeyReader {
   }
 }
 
-/** Length of the longest beginning of the end mark that the buffer ends with. */
 function partialMarkerLength(buffer: Buffer, from: number): number {
   for (let length = Math.min(PASTE_END.length - 1, buffer.length - from); length > 0; length--) {
     if (buffer.subarray(buffer.length - length).equals(PASTE_END.subarray(0, length))) return length;
@@ -108,7 +97,6 @@ function partialMarkerLength(buffer: Buffer, from: number): number {
   return 0;
 }
 
-/** Joins neighbouring text into one event. */
 function appendEvent(events: KeyEvent[], event: KeyEvent): void {
   const last = events.at(-1);
   if (event.kind === 'text' && last?.kind === 'text') {
@@ -125,7 +113,7 @@ function readStep(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | ty
   return readText(buffer, at, isFinal);
 }
 
-/** Names of the control bytes that are keys of their own. ^H is what some terminals send for backspace, ^J for enter. */
+/** Control bytes with their own key names. Some terminals send ^H for Backspace and ^J for Enter. */
 const CONTROL_KEYS: Readonly<Record<number, string>> = {
   0: 'ctrl+space',
   8: 'backspace',
@@ -147,7 +135,7 @@ function readControl(buffer: Buffer, at: number): DecodeStep {
   return { consumed: 1, event: { kind: 'key', name: controlName(buffer[at] ?? 0) } };
 }
 
-/** One character of UTF-8. Bytes that are none become a replacement character each. */
+/** Reads a run of printable ASCII or one UTF-8 character. Invalid bytes become replacement characters. */
 function readText(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
   const byte = buffer[at] ?? 0;
   if (byte < 0x80) {
@@ -181,12 +169,12 @@ function readEscape(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | 
   else if (introducer === 'O') step = readSs3(buffer, at);
   else if (']PX^_'.includes(introducer)) step = skipControlString(buffer, at);
   else return readAlt(buffer, at, isFinal);
-  // What did not go on was typed: Alt and that letter.
+  // An introducer that nothing followed was typed as Alt plus that character.
   if (step === INCOMPLETE && isFinal) return { consumed: 2, event: { kind: 'key', name: `alt+${introducer}` } };
   return step;
 }
 
-/** Escape before another key is Alt with it. */
+/** ESC followed by another key means Alt plus that key. */
 function readAlt(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
   const step = readStep(buffer, at + 1, isFinal);
   if (step === INCOMPLETE) return INCOMPLETE;
@@ -203,7 +191,7 @@ function withAlt(name: string): string {
   return name.startsWith('ctrl+') ? `ctrl+alt+${name.slice(5)}` : `alt+${name}`;
 }
 
-/** ESC [ parameters intermediates final. */
+/** Reads a CSI sequence: ESC [, parameters, intermediate bytes and a final byte. */
 function readCsi(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE {
   // The Linux console sends ESC [ [ A for F1; old mouse reports are ESC [ M and three bytes.
   const first = buffer[at + 2];
@@ -217,7 +205,6 @@ function readCsi(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE {
   return INCOMPLETE;
 }
 
-/** ESC O letter. */
 function readSs3(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE {
   return buffer.length > at + 2 ? finishSequence(buffer, at, at + 2) : INCOMPLETE;
 }
@@ -227,7 +214,7 @@ function finishSequence(buffer: Buffer, at: number, end: number): DecodeStep {
   return { consumed: end + 1 - at, event: decodeSequence(sequence) };
 }
 
-/** A string that a terminal sent as an answer (OSC, DCS, ...): swallowed up to its end, BEL or ESC \. */
+/** Skips a response string from the terminal (OSC, DCS and so on) up to its terminator, BEL or ESC \. */
 function skipControlString(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE {
   for (let end = at + 2; end < buffer.length; end++) {
     const byte = buffer[end] ?? 0;

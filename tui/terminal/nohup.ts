@@ -1,27 +1,26 @@
 /**
- * `nohup` starts a program that is to outlive its terminal: one that ignores SIGHUP. Node undoes that when it starts (ResetSignalHandlers in its
- * node.cc), and once more in every program that it starts itself. So `nohup` is known here by its traces, and what it wanted is done again.
+ * Detects `nohup`, whose purpose is to ignore SIGHUP. Node.js resets that disposition at startup (ResetSignalHandlers
+ * in node.cc) and in every child process, so this module infers `nohup` from its side effects and restores it.
  */
 import { basename } from 'node:path';
 import { readProcFile } from '../proc-text.js';
 
-/** Where it leaves traces; '' where there is no such thing. */
+/** The evidence from which `nohup` is inferred. Each field is '' if it is unavailable. */
 export interface NohupEvidence {
-  /** The variable `_`: most shells tell a program there by which path they have started it. */
+  /** The variable `_`, in which most shells pass the path of the program that they started. */
   readonly startedAs: string;
-  /** /proc/self/fdinfo/0: in place of a terminal GNU's gives an input that can only be written to. */
+  /** /proc/self/fdinfo/0. GNU `nohup` replaces a terminal on stdin with a write-only descriptor. */
   readonly stdinInfo: string;
-  /** /proc/<pid>/status of the parent: that of a command in a script ignores SIGHUP itself. */
+  /** The parent's /proc/<pid>/status. If a script runs under `nohup`, its shell ignores SIGHUP. */
   readonly parentStatus: string;
 }
 
 export function isUnderNohup({ startedAs, stdinInfo, parentStatus }: NohupEvidence): boolean {
-  // The flags are octal, and their lowest two bits the way a file is open; SIGHUP is the lowest bit of the other.
+  // `flags` is octal, with the access mode in its lowest two bits. SIGHUP is the lowest bit of `SigIgn`.
   const isWriteOnly = /^flags:\s*\d*[15]$/m.test(stdinInfo);
   return basename(startedAs) === 'nohup' || isWriteOnly || /^SigIgn:\s*[\da-f]*[13579bdf]$/m.test(parentStatus);
 }
 
-/** True when this process is to go on after its terminal has gone. */
 export function shouldOutliveTerminal(): boolean {
   cachedIsNohup ??= isUnderNohup({
     startedAs: process.env['_'] ?? '',
@@ -31,10 +30,10 @@ export function shouldOutliveTerminal(): boolean {
   return cachedIsNohup;
 }
 
-/** Looked at once: the parent may end before this process does. */
+/** Cached, because the parent can exit before this process does. */
 let cachedIsNohup: boolean | undefined;
 
-/** Words that start a program which ignores SIGHUP, as it would without Node in between. */
+/** Wraps a command so that it ignores SIGHUP, as it would if Node.js had not started it. */
 export function ignoringSighup(argv: readonly string[]): string[] {
   return ['sh', '-c', 'trap "" HUP; exec "$0" "$@"', ...argv];
 }

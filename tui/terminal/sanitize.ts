@@ -1,11 +1,10 @@
 /**
- * Makes any text safe and measurable: nothing that came from outside can move the cursor, recolour, reorder or widen the
- * screen. What terminals disagree about (joined emoji, variation selectors, flags) is taken apart into what they agree about.
+ * Makes external text safe and measurable, so that it cannot move the cursor, or recolour, reorder or widen the screen.
+ * Sequences whose width varies between terminals (joined emoji, variation selectors, flags) are split up.
  */
 
-/** Longer texts are cut before they are looked at. UTF-16 units. */
+/** Longer texts are truncated to this many UTF-16 units before they are sanitized. */
 const TEXT_LENGTH_MAX = 65_536;
-/** Marks kept on one base letter; the rest of a tower goes. */
 const COMBINING_MARKS_MAX = 4;
 
 const ESC = '\u001b';
@@ -13,7 +12,7 @@ const BEL = '\u0007';
 const ST = '\u009c';
 
 const PRINTABLE_ASCII = /^[\x20-\x7e]*$/;
-/** OSC, DCS, SOS, PM and APC with all they carry; CSI sequences; any other escape. Both their 7-bit and their 8-bit forms. */
+/** Matches OSC, DCS, SOS, PM and APC strings, CSI sequences and other escapes, in 7-bit and 8-bit form. */
 const ESCAPE_SEQUENCE = new RegExp(
   [
     `(?:${ESC}[\\]PX^_]|[\u0090\u0098\u009d-\u009f])[^${ESC}${BEL}${ST}]*(?:${BEL}|${ST}|${ESC}\\\\)?`,
@@ -23,16 +22,16 @@ const ESCAPE_SEQUENCE = new RegExp(
   'g',
 );
 const CONTROL_WHITESPACE = /[\t\n\v\f\r\u0085\u2028\u2029]+/g;
-/** Controls, formats (bidi overrides among them), selectors, fillers, enclosing marks, skin tones. */
+/** Control and format characters (including bidi overrides), selectors, fillers, enclosing marks and skin tones. */
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\p{Me}\p{Emoji_Modifier}]/gu;
-/** Lone surrogates, private use, not assigned, jamo that did not compose, letters that join what follows them. */
+/** Lone surrogates, private-use and unassigned code points, uncomposed jamo, and characters that join the next one. */
 const UNKNOWN_WIDTH =
   /[\p{Cs}\p{Co}\p{Cn}\u1100-\u11ff\ua960-\ua97c\ud7b0-\ud7fb\u0d4e\u{111c2}\u{111c3}\u{1193f}\u{11941}\u{11a3a}\u{11a84}-\u{11a89}\u{11d46}\u{11f02}]/gu;
 const REGIONAL_INDICATOR = /[\u{1f1e6}-\u{1f1ff}]/gu;
 const EXCESS_MARKS = new RegExp(`(\\p{M}{${COMBINING_MARKS_MAX}})\\p{M}+`, 'gu');
 const LEADING_MARKS = /^\p{Mn}+/u;
 
-/** The text without anything that acts on a terminal, on one line, every grapheme of a known width. */
+/** Returns the text on one line, without control sequences, and with a known width for every grapheme. */
 export function sanitize(text: string): string {
   if (PRINTABLE_ASCII.test(text)) return text;
   return text

@@ -1,6 +1,6 @@
 /**
- * The hold on the terminal: alternate screen, raw mode, bracketed paste, no wrapping. Whatever ends the process (a signal, an
- * error, exit) gives the terminal back as it was. The mouse is never captured: selecting and copying stay the terminal's.
+ * Switches the terminal to full-screen mode, and restores it however the process ends: by signal, error or exit. The
+ * mouse is never captured, so that the terminal's own selection and copying still work.
  */
 
 import { constants } from 'node:os';
@@ -11,41 +11,36 @@ import type { KeyEvent } from './key-event.js';
 import { KeyReader } from './keys.js';
 
 const CSI = '\u001b[';
-/** Alternate screen, no wrapping, bracketed paste. */
+/** Switches to the alternate screen, disables line wrapping and enables bracketed paste. */
 const ENTER_FULL_SCREEN = `${CSI}?1049h${CSI}?7l${CSI}?2004h${CSI}0m${CSI}2J`;
 const LEAVE_FULL_SCREEN = `${CSI}?2004l${CSI}?7h${CSI}?25h${CSI}0m${CSI}?1049l`;
 
-/** How long an escape may wait for the rest of its sequence, ms. */
 const ESCAPE_TIMEOUT_MS = 50;
-/** How long a paste may pause before it counts as ended, ms. */
+/** A paste that pauses for this long counts as ended. */
 const PASTE_TIMEOUT_MS = 2000;
-/** Terminals drop a longer sequence than 100,000 bytes: so much text fits into one as base64. */
+/** Terminals drop sequences of more than 100,000 bytes. This much text fits into one as base64. */
 const COPY_BYTES_MAX = 74_994;
-/** Lines kept that something wrote to stderr while the screen was up. */
 const STDERR_WRITES_MAX = 200;
 
-/** Signals that end the session: all that end a process and let it say something first. */
+/** Signals that terminate a process but can be handled first. */
 const TERMINATION_SIGNALS = ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGUSR2', 'SIGALRM', 'SIGXCPU'] as const;
 export type TerminationSignal = (typeof TERMINATION_SIGNALS)[number];
 
-/** What a shell calls such an exit. */
 export function signalExitCode(signal: TerminationSignal): number {
   return 128 + constants.signals[signal];
 }
 
-/** What the owner of the screen is told. */
 export interface TtyHandlers {
-  /** What was typed, in order; all events of one chunk at once. */
+  /** Receives all key events of one input chunk, in order. */
   onKeys(events: readonly KeyEvent[]): void;
-  /** The screen was given back because of this signal; what is left is to end. */
+  /** Called after a signal has restored the terminal. The handler must shut the process down. */
   onTerminate(signal: TerminationSignal): void;
-  /** The screen was taken again, or something else may have changed it: paint all of it. */
+  /** Called if the whole screen must be repainted, as after a resume or a resize. */
   repaint(): void;
-  /** Lines for the main screen, asked for when the terminal is given back. */
+  /** Returns the lines to print on the main screen after the terminal is restored. */
   exitLines(): readonly string[];
 }
 
-/** The hold on the terminal of this process. */
 export class TtyMode {
   readonly #reader = new KeyReader();
   readonly #handlers: TtyHandlers;
@@ -60,7 +55,6 @@ export class TtyMode {
     this.#clock = clock;
   }
 
-  /** Takes the terminal. */
   open(): void {
     this.#state = 'open';
     this.#enterFullScreen();
@@ -76,7 +70,7 @@ export class TtyMode {
     for (const [signal, handler] of this.#signalHandlers) process.on(signal, handler);
   }
 
-  /** Gives the terminal back and prints the farewell. Safe to call again. */
+  /** Restores the terminal and prints the exit lines. Idempotent. */
   close(): void {
     if (this.#state === 'new' || this.#state === 'closed') return;
     if (this.#state === 'open') this.#restore();
@@ -93,7 +87,7 @@ export class TtyMode {
     for (const text of this.#bufferedStderr) process.stderr.write(text);
   }
 
-  /** Puts a text into the clipboard of the terminal, be it on another machine (OSC 52). False when terminals would not take all of it. */
+  /** Copies text to the terminal's clipboard with OSC 52, even over SSH. Returns false if it is too long. */
   copy(text: string): boolean {
     const bytes = Buffer.from(text);
     if (bytes.length > COPY_BYTES_MAX) return false;
@@ -101,7 +95,7 @@ export class TtyMode {
     return true;
   }
 
-  /** Does what ^Z does everywhere; the shell gets its terminal until `fg`. */
+  /** Suspends the process as ^Z normally does, and restores the terminal until `fg`. */
   readonly suspend = (): void => {
     if (this.#state !== 'open') return;
     this.#restore();
@@ -111,7 +105,7 @@ export class TtyMode {
     this.#onResume();
   };
 
-  /** Somebody else stops this process. */
+  /** Handles a SIGTSTP from another process. */
   readonly #onStop = (): void => {
     if (this.#state !== 'open') return;
     this.#restore();
@@ -126,18 +120,18 @@ export class TtyMode {
     this.#handlers.repaint();
   };
 
-  // Node tells a resize only when the size differs from the last one it saw: there and back again is none, and yet rows are lost.
+  // Node.js emits no `resize` if the size changes and changes back, although the terminal loses rows.
   readonly #onResize = (): void => {
     if (this.#state === 'open') this.#handlers.repaint();
   };
 
   /**
-   * The first signal ends the session, a further one the process. These handlers stay: Ink's own would otherwise find itself
-   * alone and end the process before the cluster was let go of.
+   * The first signal closes the TUI, and a second exits the process. These handlers are never removed: if Ink's handler
+   * were the only one left, it would exit before the cluster connection is closed.
    */
   readonly #signalHandlers = TERMINATION_SIGNALS.map((signal) => {
     const handler = debounceSignal(() => {
-      // A terminal that goes away says so twice: its input ends, and the signal comes.
+      // A closing terminal is reported twice: by the end of stdin, and by SIGHUP.
       if (this.#state === 'closed' && signal === 'SIGHUP') return;
       if (this.#state === 'closed') process.exit(signalExitCode(signal));
       this.close();
@@ -148,7 +142,7 @@ export class TtyMode {
 
   readonly #onExit = (): void => this.close();
 
-  /** The terminal went away: what the system says with SIGHUP, mostly. */
+  /** Handles the loss of the terminal like SIGHUP, which usually accompanies it. */
   readonly #onHangup = (): void => {
     this.close();
     this.#handlers.onTerminate('SIGHUP');
@@ -173,7 +167,7 @@ export class TtyMode {
     setRawMode(true);
     process.stdin.resume();
     process.stdout.write(ENTER_FULL_SCREEN);
-    // A warning printed in the middle of the screen would break it: it is kept for later.
+    // Buffer stderr until exit, because a warning would garble the screen.
     process.stderr.write = (text: string | Uint8Array): boolean => {
       this.#bufferedStderr.push(text.toString());
       if (this.#bufferedStderr.length > STDERR_WRITES_MAX) this.#bufferedStderr.shift();
@@ -189,12 +183,11 @@ export class TtyMode {
   }
 }
 
-/** The terminal may be gone already; then there is nothing to set. */
 function setRawMode(isEnabled: boolean): void {
   try {
     if (process.stdin.isTTY) process.stdin.setRawMode(isEnabled);
   } catch {
-    // Gone.
+    // The terminal is already gone, so there is no mode to set.
   }
 }
 

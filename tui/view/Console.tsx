@@ -1,4 +1,4 @@
-/** The part one works in: the output, and the prompt under it, in one frame. */
+/** The console: the command output and the prompt below it, in one frame. */
 import { formatKey, PANEL_KEYS, REWIND_KEY } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import { consoleRows } from './console-rows.js';
@@ -9,7 +9,7 @@ import { drawBox, drawDivider } from './panel.js';
 import { PANELS } from './panel-table.js';
 import { dim, joinSegments, type RowSegment, type ScreenRow, span } from './row.js';
 
-/** Exactly `layout.console` rows. In the bare form there is no frame. */
+/** Renders exactly `layout.consoleHeight` rows. The bare layout has no frame. */
 export function Console(props: { state: ScreenState; layout: ScreenLayout; hint: string; theme: Theme }) {
   const { state, layout, hint, theme } = props;
   const rows = consoleRows(state, layout, hint, theme);
@@ -34,7 +34,6 @@ function scrollIndicator(above: number, below: number): ScreenRow {
   return above > 0 ? [dim(`${above} above, PgUp`)] : [];
 }
 
-/** The keys that do something at the moment, as many as fit. */
 function footerRow(state: ScreenState, columns: number): ScreenRow {
   const hints = keyHints(state).map(
     ([key, label]): RowSegment => ({
@@ -45,9 +44,8 @@ function footerRow(state: ScreenState, columns: number): ScreenRow {
   return joinSegments(hints, columns - FOOTER_MARGIN, '  ');
 }
 
-/** Corners and blanks around it. */
 const FOOTER_MARGIN = 8;
-/** Who knows the screen knows these, and most of all the last ones; but nobody is to look for the way out. */
+/** The only key hints that are dropped if space is short, starting from the end. The quit hint is kept longest. */
 const DROPPABLE_HINTS = ['^D', ...Object.values(PANEL_KEYS).map(formatKey), formatKey(REWIND_KEY)];
 
 type KeyHint = readonly [key: string, label: string];

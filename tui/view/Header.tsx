@@ -1,4 +1,4 @@
-/** The first row: which cluster it is, how it does in one sentence with what mends it, and how much it has to do. */
+/** The header row: the cluster's name, its health summary with a remedy, and its load. */
 import { activeFaults, clusterTitle, isLive, sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
 import { type HealthSummary, summarizeHealth } from '../session/verdict.js';
@@ -20,7 +20,6 @@ const LEVEL_STYLES = {
   bad: { tone: 'bad', glyph: 'down' },
 } as const satisfies Record<HealthSummary['level'], { tone: Tone; glyph: 'waiting' | 'ok' | 'flag' | 'down' }>;
 
-/** Between the sentence and what stands at the right. */
 const GAP = 3;
 
 function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
@@ -40,7 +39,7 @@ function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
   ];
   const { meanwhile: liveState } = state.past ?? {};
   if (liveState !== undefined) {
-    // How it does now has to stay in sight.
+    // While the display is rewound, the live health must stay visible.
     const liveHealth = liveHealthRow(liveState, theme);
     return justify(joinSegments(segments, width - rowWidth(liveHealth) - GAP, '   '), liveHealth, width);
   }
@@ -56,26 +55,24 @@ function healthVariants({ level, label, texts, command }: HealthSummary, theme: 
   return [...texts.map((text) => [status, span(text), ...remedy]), [status]];
 }
 
-/** What limits the use of this screen. */
 function modeLabels({ readonly, past }: ScreenState): string[] {
   return [...(past !== null && past.meanwhile === undefined ? ['RECORDING'] : []), ...(readonly ? ['READ ONLY'] : [])];
 }
 
-/** Whoever looks at what was has to see that. */
+/** Returns variants of the label that makes clear that the display is rewound. */
 function rewindLabelVariants(wall: number, theme: Theme): ScreenRow[] {
   return ['rewound to', 'as of'].map((text) => [
     span(` ${theme.glyphs.paused} ${text} ${formatTimeWithMs(wall)} `, { tone: 'command', inverse: true, bold: true }),
   ]);
 }
 
-/** How the cluster does now, while something else is shown. */
 function liveHealthRow(state: ScreenState, theme: Theme): ScreenRow {
   const { level, label } = summarizeHealth(state);
   const { tone, glyph } = LEVEL_STYLES[level];
   return [dim('now '), span(`${theme.glyphs[glyph]} ${label}`, { tone }), dim(' ')];
 }
 
-/** A fault that somebody put there is never forgotten, whatever else is wrong. */
+/** Flags injected faults if the health summary does not mention them, whatever else is wrong. */
 function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): RowSegment[] {
   const faulty = sortedNodes(state).filter((node) => activeFaults(state, node).length > 0);
   if (faulty.length === 0 || /\bfaults\b/.test(text)) return [];

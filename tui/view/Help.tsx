@@ -1,4 +1,4 @@
-/** Help over the whole screen: the keys from the table of keys, the words from the grammar. */
+/** The full-screen help, generated from the key bindings and the command grammar. */
 import type { CompletionCandidate } from '../grammar/index.js';
 import { formatKeys, KEY_BINDINGS } from '../keys.js';
 import { displayWidth, fitToWidth } from '../terminal/cells.js';
@@ -7,7 +7,6 @@ import type { Theme } from './look.js';
 import { BOX_MARGIN, drawBox } from './panel.js';
 import { dim, fitRow, type ScreenRow, span } from './row.js';
 
-/** Cells from which keys and words stand side by side. */
 const TWO_COLUMN_WIDTH_MIN = 90;
 const GAP = 4;
 
@@ -15,12 +14,11 @@ interface HelpProps {
   readonly commands: readonly CompletionCandidate[];
   readonly columns: number;
   readonly rows: number;
-  /** Rows scrolled down from the top. */
+  /** The scroll offset from the top, in rows. */
   readonly scroll: number;
   readonly theme: Theme;
 }
 
-/** The whole screen. */
 export function Help({ commands, columns, rows, scroll, theme }: HelpProps) {
   const all = helpRows(commands, columns, theme);
   const height = Math.max(1, rows - 2);
@@ -37,7 +35,6 @@ export function Help({ commands, columns, rows, scroll, theme }: HelpProps) {
   return <Lines rows={framed} width={columns} theme={theme} />;
 }
 
-/** Rows that the help can be scrolled by. */
 export function helpScrollMax(
   commands: readonly CompletionCandidate[],
   columns: number,

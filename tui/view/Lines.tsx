@@ -1,16 +1,16 @@
-/** Rows on the screen: the one component that writes text. */
+/** The only component that writes text to the screen. */
 import { Transform } from 'ink';
 import { createContext, useCallback, useContext } from 'react';
 import type { Theme } from './look.js';
 import { fitRow, paintRow, type ScreenRow } from './row.js';
 import { RowPlaceholders } from './slots.js';
 
-/** Where the rows of a frame wait until it is whole. */
+/** Holds the painted rows of a frame until Ink has laid the frame out. */
 export const PlaceholdersContext = createContext(new RowPlaceholders());
 
 /**
- * Draws rows in a block of exactly `width` cells and as many lines as there are rows. Ink measures only blanks of that size: it remembers
- * for ever every text that it has measured, and a screen of counters has no end of them.
+ * Draws rows in a block of exactly `width` cells. Ink measures only blanks of that size, because it permanently caches
+ * every text that it measures, and changing counters would grow that cache without limit.
  */
 export function Lines({ rows, width, theme }: { rows: readonly ScreenRow[]; width: number; theme: Theme }) {
   const placeholders = useContext(PlaceholdersContext);

@@ -1,4 +1,4 @@
-/** A node as a card: its role in the frame; its term and commit index, its work and its cache inside. */
+/** Renders a node as a card: its role in the title, and its term, commit index, load and cache inside. */
 import { formatCount, formatCountOrDash, formatRate } from '../spelling.js';
 import { Lines } from './Lines.js';
 import type { Theme, Tone } from './look.js';
@@ -6,7 +6,7 @@ import type { NodeDisplay } from './node-words.js';
 import { BOX_MARGIN, drawBox } from './panel.js';
 import { dim, fadeRow, justify, type ScreenRow, span, sparkline } from './row.js';
 
-/** A card of exactly `width` cells and CARD_ROWS rows. `top`: the most that any node has done in a second lately. */
+/** Renders exactly `width` cells by `CARD_ROWS` rows. `peakRate` is the highest recent request rate of any node. */
 export function NodeCard({
   node,
   peakRate,
@@ -34,7 +34,7 @@ export function NodeCard({
   return <Lines rows={framed} width={width} theme={theme} />;
 }
 
-/** The frame of a leader and of whatever is wrong has the colour of its state; the others keep to the background. */
+/** The border of a leader or an unhealthy node has the colour of its state. Other borders are dim. */
 function borderStyleOf(node: NodeDisplay): { tone?: Tone; dim?: boolean } {
   return node.condition === 'follower' || node.tone === 'plain' ? { dim: true } : { tone: node.tone };
 }
@@ -43,7 +43,6 @@ function shortenAddress(address: string): string {
   return address.startsWith('127.0.0.1:') ? address.slice('127.0.0.1'.length) : address;
 }
 
-/** What it holds of the group in focus, or held when it went. */
 function indexRow(node: NodeDisplay, width: number): ScreenRow {
   const indexes: ScreenRow = [
     dim('term '),
@@ -72,7 +71,6 @@ function liveRows(node: NodeDisplay, peakRate: number, width: number, theme: The
   ];
 }
 
-/** What became of its work, and how to bring it back. */
 function absentRows(node: NodeDisplay, width: number): ScreenRow[] {
   const { description, failoverTexts, remedy } = node;
   const failoverRow: ScreenRow = [

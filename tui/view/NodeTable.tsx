@@ -1,4 +1,4 @@
-/** Nodes as one line each, where there is no room for cards or there are many of them. */
+/** Renders one row per node, for terminals that have no space for node cards. */
 import { formatCount, formatCountOrDash, formatRate } from '../spelling.js';
 import { fitToWidth } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
@@ -6,7 +6,6 @@ import type { Theme } from './look.js';
 import type { NodeDisplay } from './node-words.js';
 import { dim, type ScreenRow, span } from './row.js';
 
-/** A line per node; `hidden` more do not fit. */
 export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number; width: number; theme: Theme }) {
   const { nodes, hidden, width, theme } = props;
   const idWidth = Math.max(2, ...nodes.map(({ id }) => Math.min(ID_WIDTH_MAX, id.length)));
@@ -18,7 +17,7 @@ export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number
 
 const ID_WIDTH_MAX = 12;
 const LABEL_WIDTH_MAX = 20;
-/** From this width on words stand where letters would do. */
+/** From this width, labels are spelled out (`term`, `commit`) rather than abbreviated. */
 const WIDE_WIDTH_MIN = 76;
 
 function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: number, theme: Theme): ScreenRow {

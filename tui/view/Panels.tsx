@@ -1,4 +1,4 @@
-/** The panels of live rows, side by side where they fit. */
+/** Renders the live panels, side by side where they fit. */
 import { Box } from 'ink';
 import { formatKey, PANEL_KEYS } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
@@ -21,7 +21,6 @@ export function Panels({ state, layout, theme }: { state: ScreenState; layout: S
   ));
 }
 
-/** The events as high as the console beside them. */
 export function SidePanel({ state, layout, theme }: { state: ScreenState; layout: ScreenLayout; theme: Theme }) {
   const band = { panels: [PANELS.events], height: layout.consoleHeight };
   return (
@@ -33,7 +32,7 @@ export function SidePanel({ state, layout, theme }: { state: ScreenState; layout
   );
 }
 
-/** All as wide as each other; the first ones take what is left over. */
+/** Divides the width evenly among a band's panels. The first panels get the remainder. */
 function panelWidth({ panels }: PanelBand, index: number, columns: number): number {
   return Math.floor(columns / panels.length) + (index < columns % panels.length ? 1 : 0);
 }
@@ -72,10 +71,10 @@ function panelRows(
   });
 }
 
-/** What the corners, the blanks and a bit of line between title and corner take. */
+/** The cells that corners, padding and the minimum border take between a panel's title and its corner text. */
 const TITLE_MARGIN = 10;
 
-/** What its marks mean; how many entries there are if not all are shown, and the key that shows them. */
+/** Returns a panel's corner text: its legend or, if some entries are hidden, their total and the key to open it. */
 function cornerText(state: ScreenState, panel: LivePanel, height: number, width: number, isOpen: boolean): ScreenRow {
   const count = panel.count(state);
   const legend = panel.legend === undefined ? [] : [dim(panel.legend)];

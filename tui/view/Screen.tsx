@@ -1,4 +1,4 @@
-/** The whole screen as a picture of the state: always exactly as many rows and columns as the terminal has. */
+/** Renders the screen state as the whole screen, always with exactly the terminal's rows and columns. */
 import { Box } from 'ink';
 import type { CompletionCandidate } from '../grammar/index.js';
 import { sortedNodes } from '../session/selectors.js';
@@ -15,17 +15,14 @@ import { describeNode } from './node-words.js';
 import { Panels, SidePanel } from './Panels.js';
 import { span } from './row.js';
 
-/** What the screen shows besides the state. */
 export interface ScreenProps {
   readonly state: ScreenState;
   readonly theme: Theme;
-  /** The signature of the word being typed. */
+  /** The usage of the command being typed. */
   readonly hint: string;
-  /** All words of the language, for the help. */
   readonly commands: readonly CompletionCandidate[];
 }
 
-/** The picture of a state. */
 export function Screen({ state, theme, hint, commands }: ScreenProps) {
   const layout = computeLayout(state);
   const { columns, rows } = layout;

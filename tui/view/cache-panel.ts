@@ -1,4 +1,4 @@
-/** The keys that changed lately, and which node has a copy of each. */
+/** The cache panel: recently changed keys, and their state on each node. */
 import type { CacheLine } from '../../protocol/node-state.js';
 import { type CacheKeyView, selectCacheKeys } from '../session/cache-keys.js';
 import { sortedNodes } from '../session/selectors.js';
@@ -8,7 +8,6 @@ import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
 import type { Theme } from './look.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 
-/** A copy that changed is marked for so long, ms. */
 const HIGHLIGHT_MS = 1500;
 
 export const CACHE_PANEL: LivePanel = {

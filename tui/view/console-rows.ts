@@ -1,4 +1,4 @@
-/** The lower part of the screen put together: output, what is open above the prompt, the prompt, and where the cursor is. */
+/** Builds the console's rows (output, popup and prompt), and computes scrolling and the cursor position. */
 import { formatKeys, REWIND_BINDINGS } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import type { CursorPosition } from '../terminal/frame-out.js';
@@ -10,23 +10,21 @@ import { completionRows, confirmationRows } from './popup.js';
 import { confirmationPromptRow, type PromptRow, promptRow } from './prompt-row.js';
 import { type ScreenRow, span } from './row.js';
 
-/** The rows of the console, before they are framed. */
 export interface ConsoleRows {
   readonly output: readonly ScreenRow[];
   readonly popup: readonly ScreenRow[];
   readonly prompt: PromptRow;
-  /** Rows of output above and below those shown. */
+  /** The number of output rows above the visible ones. */
   readonly above: number;
   readonly below: number;
 }
 
-/** All of the console at a layout. `hint` is the signature of the word being typed. */
 export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: string, theme: Theme): ConsoleRows {
   const { outputWidth } = layout;
   const popup = popupRows(state, layout, theme);
   const height = Math.max(0, layout.outputHeight - popup.length);
   const all = outputRows(state.output, outputWidth, theme, state.now);
-  // An open panel is what is scrolled then.
+  // While a panel is open, the scroll offset applies to the panel rather than the output.
   const scroll = state.open === null ? state.scroll : 0;
   const below = Math.min(scroll, Math.max(0, all.length - height));
   const end = all.length - below;
@@ -46,7 +44,7 @@ function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): Scre
   return completion ? completionRows(completion, rows, theme) : [];
 }
 
-/** What to try first: each command, and what shows what it did. */
+/** Suggestions for an empty console: a command, a follow-up command and a description. */
 const WELCOME_EXAMPLES = [
   ['enqueue 5', 'dequeue', 'send and receive a value'],
   ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
@@ -70,10 +68,8 @@ function welcomeRows(height: number, isRewound: boolean): ScreenRow[] {
   ];
 }
 
-/** Edges and head. */
 const PANEL_FRAME_ROWS = 3;
 
-/** What leads from one moment to another. */
 function rewindHelpRows(): ScreenRow[] {
   return REWIND_BINDINGS.map((binding) => [
     span(formatKeys(binding).padEnd(24), { tone: 'command' }),
@@ -81,7 +77,7 @@ function rewindHelpRows(): ScreenRow[] {
   ]);
 }
 
-/** How far what is open, or else the output, can be scrolled, and by how much a page is. */
+/** Returns the page size and maximum scroll offset of the open panel, or else of the output. */
 export function scrollRange(state: ScreenState, theme: Theme): { readonly page: number; readonly max: number } {
   const layout = computeLayout(state);
   if (state.open !== null) {
@@ -93,7 +89,7 @@ export function scrollRange(state: ScreenState, theme: Theme): { readonly page: 
   return { page: Math.max(1, height - 1), max: Math.max(0, all - height) };
 }
 
-/** How far to scroll up so that a text that has just come begins at the top; 0 where all of it is in sight. */
+/** Returns the scroll offset that shows a text reply from its start; 0 if it fits or is not a text. */
 export function textScrollOffset(state: ScreenState, id: number, theme: Theme): number {
   const layout = computeLayout(state);
   const entry = state.output.find((other) => other.id === id);
@@ -107,7 +103,7 @@ export function textScrollOffset(state: ScreenState, id: number, theme: Theme): 
   return Math.max(0, rowCount - Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length));
 }
 
-/** Where the cursor stands; null where there is no prompt. */
+/** Returns null if no prompt is displayed. */
 export function cursorPosition(state: ScreenState, hint: string, theme: Theme): CursorPosition | null {
   const layout = computeLayout(state);
   if (layout.mode === 'tiny' || state.help) return null;

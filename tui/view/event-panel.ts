@@ -1,4 +1,4 @@
-/** What happened in the cluster, newest first: a sentence for each cause. */
+/** The events panel: cluster events, newest first, with one entry per cause. */
 import type { EventKind, LoggedEvent } from '../session/state.js';
 import { formatTime } from '../spelling.js';
 import { wrapText } from '../terminal/cells.js';
@@ -30,7 +30,6 @@ export const EVENT_PANEL: LivePanel = {
   },
 };
 
-/** Rows that one event may take. */
 const EVENT_ROWS_MAX = 3;
 
 function eventRows(event: LoggedEvent, width: number, theme: Theme): ScreenRow[] {
@@ -40,5 +39,5 @@ function eventRows(event: LoggedEvent, width: number, theme: Theme): ScreenRow[]
   return [[...prefix, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(PREFIX_WIDTH)), span(text)])];
 }
 
-/** `12:04:31  ✖ ` */
+/** The width of an event's prefix, such as `12:04:31  ✖ `. */
 const PREFIX_WIDTH = 12;

@@ -1,4 +1,4 @@
-/** The files that were put last, and which nodes have them. */
+/** The files panel: recently written files, and the nodes that have a copy. */
 import { formatList } from '../names.js';
 import { type FileRow, selectFiles } from '../session/files.js';
 import { formatSize } from '../spelling.js';
@@ -25,7 +25,6 @@ export const FILE_PANEL: LivePanel = {
   ),
 };
 
-/** Who does not have it, and why. */
 function missingCopiesRow({ offline, pending }: FileRow): ScreenRow {
   if (offline.length > 0)
     return [span(`   ${formatList(offline)} ${offline.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];

@@ -1,68 +1,59 @@
-/** Who gets how many rows and columns at which size of the terminal. */
+/** Divides the terminal's rows and columns among the parts of the screen. */
 import { sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
 import { LIVE_PANELS, PANELS } from './panel-table.js';
 
-/** The forms of the screen, from large to small. */
 export type LayoutMode =
-  /** Node cards side by side, panels in frames. */
+  /** Node cards side by side, and framed panels. */
   | 'cards'
-  /** One line per node, panels without frames. */
+  /** One row per node, and panels without frames. */
   | 'lines'
-  /** Header, output, prompt. */
+  /** Only the header, the output and the prompt. */
   | 'bare'
-  /** A message that this is too small. */
+  /** Only a message that the terminal is too small. */
   | 'tiny';
 
-/** Panels that stand side by side. */
+/** A horizontal strip of panels that are displayed side by side. */
 export interface PanelBand {
   readonly panels: readonly LivePanel[];
-  /** Rows, frames included. One row: each panel is a line. */
+  /** The height in rows, including frames. At height 1, each panel is a one-line summary. */
   readonly height: number;
 }
 
-/** Rows of each part; 0 leaves it out. */
+/** The size of each part of the screen. A part of size 0 is omitted. */
 export interface ScreenLayout {
   readonly mode: LayoutMode;
   readonly columns: number;
   readonly rows: number;
-  /** Nodes shown. */
   readonly nodeCount: number;
   readonly nodeRows: number;
   readonly bands: readonly PanelBand[];
-  /** Cells of the events at the right of the console, where they have no band of their own; 0 elsewhere. */
   readonly sideWidth: number;
-  /** Rows of the panel with output and prompt, its frame included. */
+  /** The height of the console (output and prompt), including its frame. */
   readonly consoleHeight: number;
-  /** Its cells. */
   readonly consoleWidth: number;
-  /** Rows of output when nothing is open above the prompt. */
+  /** The number of output rows while no popup is open. */
   readonly outputHeight: number;
-  /** Cells of a row of output. */
   readonly outputWidth: number;
 }
 
-/** Smallest sizes at which each form fits. */
 const CARDS_SIZE = { columns: 110, rows: 34 };
 const LINES_SIZE = { columns: 60, rows: 16 };
 const BARE_SIZE = { columns: 40, rows: 8 };
 
-/** Narrowest node card, cells. */
 const CARD_WIDTH_MIN = 36;
-/** Rows of a node card, its frame included. */
 const CARD_ROWS = 5;
-/** Narrowest panel beside another one. */
+/** The minimum width of a panel that shares its band. */
 const PANEL_WIDTH_MIN = { cards: 56, lines: 38 };
-/** What the frame of the console takes: two edges, the divider and the prompt. */
+/** The console's two borders, its divider and the prompt. */
 const CONSOLE_FRAME_ROWS = 4;
 const FRAME_WIDTH = 4;
-/** From this width on the events stand beside the console. */
+/** From this terminal width, the events panel is displayed to the right of the console. */
 const SIDE_PANEL_COLUMNS_MIN = 170;
-/** Rows that stay for the console beside a panel in its large form. */
+/** The rows that remain for the console while a panel is open at full size. */
 const CONSOLE_ROWS_MIN = { cards: 12, lines: 8 };
 
-/** The layout for the size and the nodes of this state. */
 export function computeLayout(state: ScreenState): ScreenLayout {
   const { columns, rows } = state.size;
   const count = sortedNodes(state).length;
@@ -92,7 +83,6 @@ function fullSizeBand(name: NonNullable<ScreenState['open']>, mode: 'cards' | 'l
   return { panels: [PANELS[name]], height: rows - CONSOLE_ROWS_MIN[mode] };
 }
 
-/** What has entries, and below it the events. */
 function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] {
   const { columns, rows } = state.size;
   const nonEmpty = LIVE_PANELS.filter((panel) => panel.count(state) > 0);
@@ -113,12 +103,11 @@ function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] 
   return [...top, ...others.map(summaryBand), { panels: [PANELS.events], height: rows < 34 ? 1 : eventRows }];
 }
 
-/** As high as the fullest of them needs, with `frame` rows besides the entries. */
+/** Makes a band as high as its fullest panel needs, up to `entriesMax` entries, plus `frameRows`. */
 function sizeBand(state: ScreenState, panels: readonly LivePanel[], entriesMax: number, frameRows: number): PanelBand {
   return { panels, height: frameRows + Math.min(entriesMax, Math.max(...panels.map((panel) => panel.count(state)))) };
 }
 
-/** As few bands as hold all panels, about as many in each. */
 function splitIntoBands(panels: readonly LivePanel[], perBandMax: number): LivePanel[][] {
   const bands = Math.ceil(panels.length / Math.max(1, perBandMax));
   const perBand = Math.ceil(panels.length / Math.max(1, bands));

@@ -1,41 +1,37 @@
-/** What a panel of live rows is: a row of the table in panel-table.ts. */
+/** The interface of the TUI's live panels, and helpers that build a panel from table columns. */
 import type { PanelName, ScreenState } from '../session/state.js';
 import { displayWidth, truncateEnd } from '../terminal/cells.js';
 import type { Theme } from './look.js';
 import type { ScreenRow } from './row.js';
 import { dim, type TextSpan } from './row.js';
 
-/** A panel. With nothing in it it takes no room; the first row opens it. */
+/** A panel of live rows. It takes no space until it has an entry. */
 export interface LivePanel {
   readonly name: PanelName;
-  /** What stands in its frame, if not its name. */
+  /** The title in the panel's frame. Default: `name`. */
   readonly title?: string;
-  /** What to type for a first entry. */
+  /** A command that creates a first entry, suggested while the panel is empty. */
   readonly example?: string;
-  /** How many entries it has. */
   count(state: ScreenState): number;
-  /** A head, and as many entries from number `from` on as there is room for. */
+  /** Renders a header, and as many entries from index `offset` as fit. */
   renderTable(state: ScreenState, size: PanelViewport, theme: Theme): ScreenRow[];
-  /** The first entries in one row, where rows are scarce. */
+  /** Renders the first entries in one row, for small terminals. */
   renderSummary(state: ScreenState, theme: Theme): ScreenRow;
-  /** What its marks mean, for the corner of its frame. */
   readonly legend?: string;
 }
 
-/** The room for a panel, its head included. */
 export interface PanelViewport {
   readonly width: number;
   readonly offset: number;
   readonly rows: number;
 }
 
-/** A column of rows of type T. */
 export interface PanelColumn<T> {
   readonly header: string;
-  /** Cells; 0 for the last one, which takes what is left. A function derives the width from the visible rows. */
+  /** The width in cells, or a function of the visible rows. 0 makes the last column take the remaining space. */
   readonly width: number | ((rows: readonly T[]) => number);
   readonly align?: 'right';
-  /** Narrowest panel that shows it, cells. */
+  /** The column is hidden in a panel that is narrower than this many cells. */
   readonly panelWidthMin?: number;
   cell(row: T): TextSpan | ScreenRow;
 }
@@ -43,7 +39,6 @@ export interface PanelColumn<T> {
 const GAP = 2;
 const FITTED_WIDTH_MIN = 4;
 
-/** A head and a row each. */
 function renderColumns<T>(rows: readonly T[], allColumns: readonly PanelColumn<T>[], width: number): ScreenRow[] {
   const columns = allColumns.filter(({ panelWidthMin = 0 }) => width >= panelWidthMin);
   const widths = columns.map((column) => (typeof column.width === 'number' ? column.width : column.width(rows)));
@@ -52,7 +47,6 @@ function renderColumns<T>(rows: readonly T[], allColumns: readonly PanelColumn<T
   return [renderRow(({ header }) => dim(header)), ...rows.map((row) => renderRow((column) => column.cell(row)))];
 }
 
-/** What a cell holds, cut and filled up to its width and the gap behind it. */
 function padCell<T>({ align }: PanelColumn<T>, width: number, cell: TextSpan | ScreenRow): ScreenRow {
   if (!('text' in cell)) return cell;
   const text = width === 0 ? cell.text : truncateEnd(cell.text, width);
@@ -61,7 +55,7 @@ function padCell<T>({ align }: PanelColumn<T>, width: number, cell: TextSpan | S
   return align === 'right' ? [blank, { ...cell, text }, gap] : [{ ...cell, text }, blank, gap];
 }
 
-/** A text column that is as wide as its head or its longest cell, up to `most` cells. */
+/** Returns a text column that is as wide as its header or its longest cell, up to `widthMax`. */
 export function fittedColumn<T>(header: string, widthMax: number, cell: (row: T) => TextSpan): PanelColumn<T> {
   return {
     header,
@@ -71,7 +65,7 @@ export function fittedColumn<T>(header: string, widthMax: number, cell: (row: T)
   };
 }
 
-/** The parts of a panel that lists `rowsOf(state)`: as a table, or with `summaryOf` each row in a single line. */
+/** Builds the methods of a panel that lists `selectRows(state)`, as a table or as a one-line summary. */
 export function listPanel<T>(
   selectRows: (state: ScreenState) => readonly T[],
   getColumns: (width: number, visible: readonly T[], state: ScreenState, theme: Theme) => readonly PanelColumn<T>[],

@@ -1,4 +1,4 @@
-/** The locks that somebody waits for or got last: who has them, for how long, and who comes next. */
+/** The locks panel: contended and recently acquired locks, with their holders, hold time and waiters. */
 import { type LockRow, OWN_CLIENT_LABEL, selectLocks } from '../session/locks.js';
 import { formatAge } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';

@@ -1,9 +1,8 @@
-/** How the screen looks: its glyphs in Unicode and in ASCII, and which of the 16 palette colours a tone has. */
+/** The TUI's theme: Unicode and ASCII glyphs, and the palette colour of each tone. */
 
-/** Every mark that the screen draws by itself. All of them are one cell wide. */
+/** The symbols that the TUI draws. Each is one cell wide. */
 export type Glyphs = Readonly<typeof UNICODE_GLYPHS>;
 
-/** The name of a mark that is a single character. */
 export type GlyphName = Exclude<keyof Glyphs, 'spark' | 'spin' | 'box'>;
 
 const UNICODE_GLYPHS = {
@@ -28,7 +27,7 @@ const UNICODE_GLYPHS = {
   pick: '▸',
   bar: '━',
   barRest: '╌',
-  /** From lowest to highest. */
+  /** Sparkline bars, from lowest to highest. */
   spark: ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'],
   spin: ['⠋', '⠙', '⠹', '⠸', '⠼', '⠴', '⠦', '⠧', '⠇', '⠏'],
   box: { top: ['╭', '╮'], divider: ['├', '┤'], bottom: ['╰', '╯'], horizontal: '─', vertical: '│' },
@@ -61,23 +60,22 @@ const ASCII_GLYPHS: Glyphs = {
   box: { top: ['+', '+'], divider: ['+', '+'], bottom: ['+', '+'], horizontal: '-', vertical: '|' },
 };
 
-/** The choices of look that hold for the whole screen. */
 export interface Theme {
   readonly glyphs: Glyphs;
   readonly ascii: boolean;
-  /** false: bold, dim and inverse only. */
+  /** If false, only bold, dim and inverse are used. */
   readonly colour: boolean;
 }
 
-/** A look. `ascii` replaces every other letter by a question mark, also in what nodes send. */
+/** With `ascii`, every non-ASCII character is drawn as a question mark, even in text from nodes. */
 export function createTheme(options: { readonly ascii: boolean; readonly colour: boolean }): Theme {
   return { glyphs: options.ascii ? ASCII_GLYPHS : UNICODE_GLYPHS, ascii: options.ascii, colour: options.colour };
 }
 
-/** What a piece of text is, rather than how it looks: well, to be looked at, stopped or lost, or something that can be typed or pressed. */
+/** The meaning of a text, which selects its colour. `command` marks something that the user can type or press. */
 export type Tone = 'plain' | 'good' | 'warn' | 'bad' | 'command';
 
-/** Foreground codes of the 16-colour palette. All are readable on light and dark grounds; `plain` is the terminal's own. */
+/** ANSI foreground codes, readable on light and dark backgrounds. `plain` uses the terminal's default colour. */
 export const TONE_CODES: Readonly<Record<Tone, number | null>> = {
   plain: null,
   good: 32,

@@ -1,10 +1,9 @@
-/** Messages between nodes as they travel, newest first: how far each has come, or that it got lost. */
+/** The messages panel: animates messages between nodes, newest first, and marks the lost ones. */
 import type { PeerMessageView, ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
 import type { Theme } from './look.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 
-/** Cells between two nodes. */
 const TRACK_WIDTH = 9;
 
 export const MESSAGE_PANEL: LivePanel = {

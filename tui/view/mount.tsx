@@ -1,4 +1,4 @@
-/** Puts the screen on a stdout and keeps it there: the one place where Ink and the store meet. */
+/** Mounts the screen on an output stream. This is the only place that connects Ink to the store. */
 import { render } from 'ink';
 import { useLayoutEffect, useSyncExternalStore } from 'react';
 import { type CompletionCandidate, NO_NAMES } from '../grammar/index.js';
@@ -11,13 +11,11 @@ import type { Theme } from './look.js';
 import { Screen } from './Screen.js';
 import { RowPlaceholders } from './slots.js';
 
-/** Where the state comes from. */
 export interface StateSource {
   get(): ScreenState;
   subscribe(listener: () => void): () => void;
 }
 
-/** What is drawn, and on what. */
 export interface MountOptions {
   readonly source: StateSource;
   readonly out: FrameSink;
@@ -25,7 +23,7 @@ export interface MountOptions {
   readonly grammar: PromptGrammar;
 }
 
-/** Draws the screen at once and after every notice of the source. Returns the way to take it down; `failed` hears of a defect in it. */
+/** Renders the screen now and on every state change. Returns a function that unmounts it. */
 export function mountScreen(options: MountOptions, onError: (error: unknown) => void): () => void {
   const commands = options.grammar.complete('', 0, NO_NAMES).candidates;
   const placeholders = new RowPlaceholders();
@@ -44,7 +42,7 @@ export function mountScreen(options: MountOptions, onError: (error: unknown) => 
   return () => instance.unmount();
 }
 
-/** As much of a stdout as Ink asks for in this mode: it hands over whole frames. */
+/** Returns the subset of a stdout that Ink needs in debug mode, in which it writes whole frames. */
 function createInkStdout(out: FrameSink, placeholders: RowPlaceholders): NodeJS.WriteStream {
   const stdout = {
     get columns() {

@@ -1,4 +1,4 @@
-/** Nodes in words: the mark, the name of their state, and one line about it. Every state has a word besides its colour. */
+/** Derives the glyph, label and description of a node's state. Every state has a label, not only a colour. */
 
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { CacheState } from '../../protocol/node-state.js';
@@ -24,7 +24,6 @@ import { countMissingEntries } from '../session/work.js';
 import { formatAge, formatDuration, pluralize } from '../spelling.js';
 import type { GlyphName, Theme, Tone } from './look.js';
 
-/** How a condition is shown. */
 interface ConditionStyle {
   readonly glyph: GlyphName;
   readonly label: string;
@@ -52,10 +51,9 @@ const CONDITION_STYLES: Readonly<Record<NodeCondition | 'cut-off', ConditionStyl
   paused: { glyph: 'paused', label: 'PAUSED', tone: 'warn' },
 };
 
-/** What happened once, and is not going on. */
+/** Conditions that are past events, so their age is displayed as `3s ago`. */
 const ENDED_CONDITIONS: ReadonlySet<string> = new Set(['killed', 'stopped', 'failed']);
 
-/** A node in words and numbers, for a card or a line. */
 export interface NodeDisplay {
   readonly id: string;
   readonly address: string;
@@ -63,44 +61,41 @@ export interface NodeDisplay {
   readonly glyph: string;
   readonly label: string;
   readonly tone: Tone;
-  /** One line about its state. */
   readonly description: string;
-  /** For how long it has been away, `3s`, or when it went, `3s ago`; '' while it is there. */
+  /** How long the node has been absent (`3s`), or when it stopped (`3s ago`); '' while it is live. */
   readonly since: string;
   /** True if the values are the last known ones of a node that is not live. */
   readonly isStale: boolean;
   readonly term: number | null;
   readonly commit: number | null;
   readonly applied: number | null;
-  /** Entries behind the highest commit known of the focus group. */
+  /** How many entries the node is behind the highest known commit index of the focused group. */
   readonly lag: number | null;
-  /** Entries that it lacks of what the cluster had a second ago, in all its groups. */
+  /** How many entries committed a second ago the node lacks, in all its Raft groups. */
   readonly missingEntries: number;
-  /** Commands and reads that it answered, second by second. */
+  /** The node's request rates (commands and reads), one value per second. */
   readonly rates: readonly number[];
-  /** Groups it leads, null when that is not live; and those it has a replica of. */
+  /** The number of Raft groups that the node leads; null if it is not live. */
   readonly ledCount: number | null;
   readonly replicaCount: number | null;
-  /** Lines of its cache by state, and the share of reads that it answered from memory; null where it has no cache, or is not live. */
+  /** Cache line counts by state, and the hit rate; null if the node has no cache or is not live. */
   readonly cache: { readonly lines: string; readonly hits: string } | null;
   readonly log_bytes: number | null;
-  /** The faults that are in force on it, '' when there are none. */
   readonly faults: string;
-  /** What a person has to know of it while it is there: a fault, a full disk, that it has no vote; '' for nothing. */
+  /** A warning about a live node, such as a fault, a full disk or a suspended vote; '' if there is none. */
   readonly warning: string;
-  /** While it is away: what became of its work, in more words and in fewer; none where that is not known. */
+  /** Variants of the failover result of an absent node, longest first; empty if it is unknown. */
   readonly failoverTexts: readonly string[];
-  /** What to type to bring it back; '' for nothing. */
   readonly remedy: string;
   readonly uptime: string | null;
   readonly pid: number | null;
 }
 
-/** What is shown of a node. What it holds stays as it was told last; `isStale` says when that is not live. What it does is left out then. */
+/** For a node that is not live, keeps the last reported state, sets `isStale` and omits its activity. */
 export function describeNode(state: ScreenState, node: NodeView, theme: Theme): NodeDisplay {
   const condition = isIsolated(state, node) ? 'cut-off' : conditionOf(state, node);
   const focusedReplica = node.groups[focusedGroup(state)];
-  // Where there are more nodes than replicas, one without the group in focus shows its part in the group that all have.
+  // A node without a replica of the focused group shows its role in the coordination group instead.
   const replica = focusedReplica ?? node.groups[COORDINATION_GROUP];
   const showsCoordination = condition === 'no-replica' && replica !== undefined;
   const style = CONDITION_STYLES[showsCoordination ? replica.role : condition];
@@ -158,7 +153,6 @@ function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['
   return space === 'ok' ? '' : `disk ${space === 'full' ? 'full' : 'nearly full'}`;
 }
 
-/** What became of the work of a node that is away. */
 function describeFailover(state: ScreenState, { id }: NodeView): string[] {
   const outage = ownValue(state.outages, id);
   if (outage === undefined || !Object.values(state.nodes).some((node) => isLive(state, node))) return [];
@@ -220,7 +214,7 @@ function describeFollower(state: ScreenState, leader: string): string {
   if (leader === '') return 'no known leader';
   const { leader: currentLeader, since = null } = selectGroup(state, focusedGroup(state)) ?? {};
   if (currentLeader === leader && since !== null) return `following ${leader} for ${formatAge(state.now - since)}`;
-  // One that is there has just won or lost, and may not have said so itself yet.
+  // A live node may have just won or lost an election without having reported that yet.
   const node = ownValue(state.nodes, leader);
   return node === undefined || isLive(state, node) ? `following ${leader}` : `its leader ${leader} is unreachable`;
 }

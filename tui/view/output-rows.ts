@@ -1,4 +1,4 @@
-/** The output of the screen as rows: each line that was typed, its answer, and which node answered how fast. */
+/** Renders the TUI's output as rows: each command line, its reply, and the responding node with the latency. */
 import { formatValue } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 import {
@@ -19,13 +19,12 @@ import { dim, fitRow, justify, rowText, rowWidth, type ScreenRow, sliceRow, span
 import { fitsUntruncated, isTable, TABLE_ROWS_MAX, tableRows } from './table.js';
 import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value.js';
 
-/** Rows that one text may take before it is cut. */
 const TEXT_ROWS_MAX = 12;
 const INDENT = 2;
-/** Up to this many waiting lines are listed: the running command has to stay in sight. */
+/** Further queued lines are summarized, so that the running command stays visible. */
 const QUEUED_LISTED_MAX = 3;
 
-/** All entries as rows of at most `width` cells, oldest first. Running commands show their time up to `now`. */
+/** Renders all entries, oldest first, within `width` cells. Running commands show their time up to `now`. */
 export function outputRows(entries: readonly OutputEntry[], width: number, theme: Theme, now: number): ScreenRow[] {
   const queued = entries.filter((entry) => entry.form === 'queued');
   const shown = queued.length > QUEUED_LISTED_MAX + 1 ? QUEUED_LISTED_MAX : queued.length;
@@ -38,7 +37,7 @@ export function outputRows(entries: readonly OutputEntry[], width: number, theme
   });
 }
 
-/** The rows of finished entries, which are made once for each width. */
+/** Caches the rows of finished entries for the last width and theme. */
 const rowCache = new WeakMap<
   OutputEntry,
   { readonly width: number; readonly theme: Theme; readonly rows: readonly ScreenRow[] }
@@ -83,7 +82,7 @@ function queuedRow(
   return lineWithNote(line, dim(`   ${status}`), width, theme);
 }
 
-/** A typed line with a note behind it. When both do not fit, the line is cut. */
+/** Renders a command line followed by a note. If both do not fit, the command line is truncated. */
 function lineWithNote(line: string, note: TextSpan, width: number, theme: Theme): ScreenRow {
   const available = width - rowWidth([...commandLineRow('', theme), note]);
   return [...commandLineRow(truncateEnd(sanitize(line), available, theme.glyphs.more), theme), note];
@@ -99,7 +98,6 @@ function noteRows(text: string, tone: Tone, width: number): ScreenRow[] {
   );
 }
 
-/** How long each picture of the spinner is shown, ms. */
 const SPINNER_FRAME_MS = 100;
 
 function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, theme: Theme, now: number): ScreenRow {
@@ -110,7 +108,7 @@ function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, theme: The
   return [span(`  ${spinner} `), span(formatDuration(age)), ...progress, dim(`   ${cancelHint}`)];
 }
 
-/** The rows of a reply: mark and value at the left; at the right, or below when there is no room, who answered; and the notes last. */
+/** Renders a reply: its result at the left, the responding node at the right or below, then any trace and notes. */
 export function replyRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
   const notes = (reply.notes ?? []).flatMap((note) => noteRows(note, 'warn', width - INDENT * 2)).map(indentRow);
   const trace = (reply.trace === undefined ? [] : formatTrace(reply.trace)).flatMap((line) =>
@@ -144,7 +142,7 @@ function indentRow(row: ScreenRow): ScreenRow {
   return [span(' '.repeat(INDENT * 2)), ...row];
 }
 
-/** A sentence. What stands in backquotes can be typed, and has the colour of commands. */
+/** Renders a sentence, with text in backticks in the colour of commands. */
 function sentenceRow(sentence: string): ScreenRow {
   return sentence
     .split(/(`[^`]+`)/)
@@ -152,7 +150,7 @@ function sentenceRow(sentence: string): ScreenRow {
     .map((piece) => span(piece, piece.startsWith('`') ? { tone: 'command' } : {}));
 }
 
-/** The text behind the mark when there is no sentence: the value, or a summary of it. */
+/** Renders the first row of a reply that has no summary sentence: the value, or a short description of it. */
 function headlineRow(reply: Reply): ScreenRow {
   const { result } = reply;
   if (isStoredValue(reply)) return valueRow(result);
@@ -168,7 +166,7 @@ function withoutTables(result: Readonly<Record<string, unknown>>): Readonly<Reco
   return Object.fromEntries(Object.entries(result).filter(([, value]) => !isTable(value)));
 }
 
-/** The rows below the first: a table, the tables in an object, each under its name, or the rest of a text. */
+/** Renders the rows after the first: a table, an object's tables under their names, or the rest of a text. */
 function detailRows(result: unknown, width: number, theme: Theme): ScreenRow[] {
   if (isTable(result)) return listRows(result, width, theme);
   if (isTextResult(result))
@@ -182,19 +180,19 @@ function detailRows(result: unknown, width: number, theme: Theme): ScreenRow[] {
   );
 }
 
-/** A table. A single object that a table would cut, such as a message with a long body, is shown by its fields. */
+/** Renders a table. A single object that the table would truncate is rendered as wrapped fields instead. */
 function listRows(list: readonly Readonly<Record<string, unknown>>[], width: number, theme: Theme): ScreenRow[] {
   const [first, ...others] = list;
   if (first === undefined || others.length > 0 || fitsUntruncated(list, width)) return tableRows(list, width, theme);
   return wrapRow(recordRow(first), width, theme);
 }
 
-/** True for a reply that people read from its beginning, such as that of `help`. */
+/** True for a reply that is read from its start, such as that of `help`. */
 export function isTextReply(reply: Reply): boolean {
   return reply.ok && isTextResult(displayedResult(reply));
 }
 
-/** Messages that were taken out of their queue for good. Nothing of them is cut: if a table would cut them, each has rows of its own. */
+/** Renders permanently dequeued messages in full. If a table would truncate them, each gets its own rows. */
 function dequeuedRows(messages: unknown, width: number, theme: Theme): ScreenRow[] {
   if (!isTable(messages)) return [];
   const fitsTable =
@@ -210,7 +208,6 @@ function dequeuedRows(messages: unknown, width: number, theme: Theme): ScreenRow
   ]);
 }
 
-/** True for a result that is a text for people. */
 function isTextResult(result: unknown): result is { readonly text: string } {
   return isPlainObject(result) && typeof result['text'] === 'string';
 }
@@ -219,7 +216,7 @@ function plainRows(line: string, width: number): ScreenRow[] {
   return wrapText(span(line).text, width, TEXT_ROWS_MAX).map((piece): ScreenRow => [span(piece)]);
 }
 
-/** Who answered, and how fast: `n1 2.1ms`. */
+/** Formats the responding node and the latency: `n1 2.1ms`. */
 function formatOrigin(reply: Reply): string {
   return [reply.node, reply.ms === null ? null : formatLatency(reply.ms)].filter((part) => part !== null).join(' ');
 }
@@ -235,7 +232,7 @@ function withOrigin(row: ScreenRow, origin: ScreenRow, width: number, theme: The
     : [...rows, justify([{ text: '' }], origin, width)];
 }
 
-/** Breaks a long row between words, and indents what follows. Colours stay. Text beyond the last row is cut, with a mark. */
+/** Wraps a row at word boundaries with a hanging indent, keeping its styles. Excess rows are truncated. */
 function wrapRow(row: ScreenRow, width: number, theme: Theme): ScreenRow[] {
   const rows: ScreenRow[] = [];
   let rest = row;
@@ -269,12 +266,10 @@ function errorRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
   ];
 }
 
-/** Entries that are printed at the end. */
 const EXIT_ENTRIES_MAX = 20;
-/** Lines that are printed at the end. */
 const EXIT_LINES_MAX = 200;
 
-/** The last entries as lines without codes, in `width` cells. */
+/** Renders the last output entries as plain lines without escape codes. */
 export function exitOutputLines(entries: readonly OutputEntry[], width: number, theme: Theme, now: number): string[] {
   const started = entries.filter((entry) => entry.form !== 'queued').slice(-EXIT_ENTRIES_MAX);
   return started
@@ -287,29 +282,26 @@ function noResponseNote({ id, line }: Extract<OutputEntry, { form: 'running' }>)
   return { form: 'note', id, text: `${line}: no response before exit`, tone: 'warn' };
 }
 
-/** Rows that a value may take and still be taken in at a glance. */
 const SHORT_ROWS_MAX = 10;
 
-/** True for a value that has to be read by scrolling. */
 function isLongValue(value: unknown, width: number): boolean {
   const row = wholeValueRow(value);
   return row === null || rowWidth(row) > width * SHORT_ROWS_MAX;
 }
 
-/** How much there is of a value. */
 function formatValueSize(value: unknown): string {
   if (value instanceof Uint8Array) return formatSize(value.length);
   return formatSize(Buffer.byteLength(typeof value === 'string' ? value : formatValue(value)));
 }
 
-/** The whole value, as it can be typed. It is never truncated: a dequeued message may exist nowhere else. */
+/** Renders a value in input syntax. It is never truncated, because a dequeued message may exist nowhere else. */
 function wholeValueRows(value: unknown, width: number): ScreenRow[] {
-  // Piece by piece: of a longer text only the beginning is made safe.
+  // Sanitize in pieces, because `sanitize` truncates long texts.
   const text = (formatValue(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
   return wrapAll(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
 }
 
-/** The same, and behind its end how to get to its beginning. */
+/** Renders a long value in full, followed by a hint on how to scroll to its start. */
 function longValueRows(value: unknown, width: number): ScreenRow[] {
   const rows = wholeValueRows(value, width);
   return [...rows, [dim(`${formatValueSize(value)} in ${rows.length} rows: PgUp scrolls to the start`)]];

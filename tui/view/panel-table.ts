@@ -1,4 +1,4 @@
-/** All panels. Those with live rows stand on the screen as soon as they have one; each key opens its panel in a large form. */
+/** The registry of all panels. Live panels appear as soon as they have a row; the others open by key. */
 import type { PanelName } from '../session/state.js';
 import { CACHE_PANEL } from './cache-panel.js';
 import { EVENT_PANEL } from './event-panel.js';
@@ -10,10 +10,10 @@ import { QUEUE_PANEL } from './queue-panel.js';
 import { RAFT_PANEL } from './raft-panel.js';
 import { SLOWEST_PANEL } from './slow-panel.js';
 
-/** In the order in which they stand on the screen. */
+/** In display order. */
 export const LIVE_PANELS: readonly LivePanel[] = [MESSAGE_PANEL, QUEUE_PANEL, LOCK_PANEL, CACHE_PANEL, FILE_PANEL];
 
-/** By name, in the order of their keys. */
+/** In the order of their function keys. */
 export const PANELS: Readonly<Record<PanelName, LivePanel>> = {
   raft: RAFT_PANEL,
   queues: QUEUE_PANEL,

@@ -1,22 +1,19 @@
-/** Frames around rows: a box with a title in its upper edge and hints in its lower one. */
+/** Draws boxes around rows, with a title in the top border and hints in the bottom border. */
 import type { Theme } from './look.js';
 import { fitRow, rowWidth, type ScreenRow, type SpanStyle, type TextSpan } from './row.js';
 
-/** What stands in the edges of a box. */
 export interface BoxOptions {
   readonly title?: ScreenRow;
-  /** At the right end of the upper edge. */
+  /** The text at the right end of the top border. */
   readonly corner?: ScreenRow;
-  /** At the right end of the lower edge. */
   readonly footer?: ScreenRow;
-  /** Look of the edges. */
   readonly borderStyle?: SpanStyle;
 }
 
-/** Cells that the edges and margins take of a box's width. */
+/** The cells of a box's width that its borders and padding take. */
 export const BOX_MARGIN = 4;
 
-/** Rows in a box of `width` cells. It is two rows higher than its content. */
+/** Draws a box of `width` cells around the rows, which adds two rows. */
 export function drawBox(
   rows: readonly ScreenRow[],
   width: number,
@@ -31,12 +28,10 @@ export function drawBox(
   ];
 }
 
-/** A line across a box, to stand among its rows: it takes the whole width, edges included. */
 export function drawDivider(width: number, theme: Theme, style: SpanStyle = {}): ScreenRow {
   return drawBorder(theme.glyphs.box.divider, [], [], width, theme, style);
 }
 
-/** One row between the sides of a box. */
 function withSideBorders(row: ScreenRow, width: number, theme: Theme, style: SpanStyle = {}): ScreenRow {
   const side: TextSpan = { text: theme.glyphs.box.vertical, ...style };
   return [side, { text: ' ' }, ...fitRow(row, width - BOX_MARGIN, theme), { text: ' ' }, side];
@@ -67,7 +62,6 @@ function drawBorder(
   ];
 }
 
-/** A caption with blanks around it, and a bit of the edge before or after. */
 function padCaption(row: ScreenRow, line: string, style: SpanStyle, side: 'before' | 'after'): ScreenRow {
   if (row.length === 0) return [];
   const borderSpan: TextSpan = { text: line, ...style };

@@ -1,15 +1,13 @@
-/** What opens above the prompt: the list of completions, or a question that waits for its answer. */
+/** Renders the popups above the prompt: the completion list and confirmation prompts. */
 import type { OpenCompletion } from '../editor/editor.js';
 import type { PendingConfirmation } from '../session/state.js';
 import { displayWidth, fitToWidth, wrapText } from '../terminal/cells.js';
 import type { Theme } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
 
-/** Candidates shown at once. */
 const COMPLETION_ROWS_MAX = 8;
 const NAME_WIDTH_MAX = 32;
 
-/** The candidates around the chosen one, in at most `rows` rows. */
 export function completionRows(completion: OpenCompletion, rows: number, theme: Theme): ScreenRow[] {
   const { candidates, selected } = completion;
   const height = Math.max(1, Math.min(COMPLETION_ROWS_MAX, rows));
@@ -28,11 +26,9 @@ export function completionRows(completion: OpenCompletion, rows: number, theme: 
   });
 }
 
-/** Lines shown of a paste that is asked about. */
 const PASTE_LINES_SHOWN_MAX = 4;
 const CONFIRMATION_ROWS_MAX = 3;
 
-/** The question, and for a paste its first lines. */
 export function confirmationRows(confirmation: PendingConfirmation, width: number, theme: Theme): ScreenRow[] {
   const text = wrapText(span(`${theme.glyphs.flag} ${confirmation.text}`).text, width, CONFIRMATION_ROWS_MAX);
   const lines = confirmation.lines.slice(0, PASTE_LINES_SHOWN_MAX).map((line): ScreenRow => [dim('    '), span(line)]);

@@ -1,4 +1,4 @@
-/** The prompt as a row: what is typed, the cursor in it, and the signature of the word at the right. */
+/** Renders the prompt row: the input line, the cursor, and the command's usage at the right. */
 import type { EditorState } from '../editor/editor.js';
 import { AUTO } from '../session/view.js';
 import { displayWidth, truncateEnd, truncateStart } from '../terminal/cells.js';
@@ -6,23 +6,20 @@ import { sanitize } from '../terminal/sanitize.js';
 import type { Theme } from './look.js';
 import { dim, fitRow, justify, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
 
-/** The row and the column of the cursor in it. */
 export interface PromptRow {
   readonly row: ScreenRow;
   readonly cursor: number;
 }
 
-/** Cells kept free behind the cursor. */
 const CURSOR_MARGIN = 2;
 
-/** The prompt in `width` cells. `use` is the node that was chosen, or 'auto'. */
+/** `use` is the selected node, or 'auto'. */
 export function promptRow(editor: EditorState, use: string, hint: string, width: number, theme: Theme): PromptRow {
   const prefix = promptPrefix(editor, use, theme);
   const { line } = editor;
   return inputRow(prefix, line.text.slice(0, line.cursor), line.text.slice(line.cursor), hint, width, theme);
 }
 
-/** The prompt while a question waits for its answer. */
 export function confirmationPromptRow(width: number, theme: Theme): PromptRow {
   const prefix: ScreenRow = [span(`y for yes, Esc for no ${theme.glyphs.prompt} `, { tone: 'warn', bold: true })];
   return inputRow(prefix, '', '', '', width, theme);
@@ -38,7 +35,7 @@ function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow
   return [...node, span(`${theme.glyphs.prompt} `, { tone: 'good', bold: true })];
 }
 
-/** A window on the line that keeps the cursor in sight. */
+/** Renders the input line, scrolled horizontally so that the cursor stays visible. */
 function inputRow(
   prefix: ScreenRow,
   before: string,

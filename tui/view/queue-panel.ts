@@ -1,4 +1,4 @@
-/** The queues where most happens: what is in them, how fast they fill and empty, and who works on them. */
+/** The queues panel: the busiest queues, with their message counts, rates and workers. */
 import { type QueueRow, selectQueues } from '../session/queues.js';
 import { formatCompact, formatRate } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
@@ -19,7 +19,7 @@ export const QUEUE_PANEL: LivePanel = {
   ]),
 };
 
-/** In a narrower panel DELAYED gives way to BLOCKED, or DEAD would be cut off. */
+/** In a narrower panel, BLOCKED replaces DELAYED, because DEAD would otherwise be truncated. */
 const BOTH_WAITING_WIDTH_MIN = 48;
 
 const WAITING_COLUMNS = [
@@ -28,7 +28,7 @@ const WAITING_COLUMNS = [
 ] as const;
 
 function queueColumns(width: number, visible: readonly QueueRow[]): PanelColumn<QueueRow>[] {
-  // The panel is narrow, so these columns appear only while they have a value, and displace the rates and the workers.
+  // DELAYED and BLOCKED appear only while non-zero, because they displace the rate and worker columns.
   const waiting = WAITING_COLUMNS.filter(([, count]) => visible.some((queue) => count(queue) > 0));
   if (waiting.length > 1 && width < BOTH_WAITING_WIDTH_MIN) waiting.shift();
   const extraWidth = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
@@ -53,7 +53,7 @@ function queueColumns(width: number, visible: readonly QueueRow[]): PanelColumn<
   ];
 }
 
-/** Nodes include blocked messages in `delayed`, for screens of release 0.2.0. */
+/** Nodes include blocked messages in `delayed`, for compatibility with the TUI of release 0.2.0. */
 function delayedCount(queue: QueueRow): number {
   return queue.delayed - blockedCount(queue);
 }
@@ -66,12 +66,11 @@ function numberSpan(text: string): TextSpan {
   return span(text, { dim: text === '0' });
 }
 
-/** Dead letters wait for a person. */
+/** Highlights dead letters, because they need an operator's attention. */
 function deadLetterSpan({ dead }: QueueRow): TextSpan {
   return dead === 0 ? dim('0') : span(`${formatCompact(dead)}!`, { tone: 'warn', bold: true });
 }
 
-/** Who works, and how far the jobs are that tell it. */
 function describeWorkers({ workers, clients, progress = [] }: QueueRow): string {
   const unlisted = workers - clients.length;
   const percentages = progress.map((percent) => `${Math.round(percent)}%`);

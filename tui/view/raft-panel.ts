@@ -1,4 +1,4 @@
-/** How Raft keeps one group: each node's part in it with every word explained, and the newest entries of its log. */
+/** The Raft panel: each node's state in the focused group, with descriptions, and the latest log entries. */
 import { selectGroup } from '../session/groups.js';
 import { focusedGroup, sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
@@ -10,12 +10,11 @@ import { describeNode, type NodeDisplay } from './node-words.js';
 import { dim, type ScreenRow, span } from './row.js';
 import { tableRows } from './table.js';
 
-/** A row of the table. `means` explains the label. */
 function defineField(label: string, description: string, format: (node: NodeDisplay) => string) {
   return { label, description, format };
 }
 
-/** Of a node without a replica of the group nothing is told. */
+/** Formats a term or index, or a dash if the node has no replica of the focused group. */
 const replicaValue = (index: 'term' | 'commit' | 'applied') => (node: NodeDisplay) =>
   formatCountOrDash(node.condition === 'no-replica' ? null : node[index]);
 const formatRole = ({ condition, glyph, label }: NodeDisplay) =>
@@ -36,7 +35,7 @@ const FIELDS = [
   defineField('pid', 'process ID', ({ pid }) => String(pid ?? '-')),
 ];
 
-/** The title, the names of the nodes, a blank row, the head of the log. */
+/** The title, the node names, a blank row and the header of the log table. */
 const HEADER_ROWS = 4;
 const LABEL_WIDTH = 9;
 const VALUE_WIDTH = 13;
@@ -57,7 +56,7 @@ export const RAFT_PANEL: LivePanel = {
   renderSummary: () => [],
 };
 
-/** What the words mean stands beside the numbers where there is room, else below them. */
+/** Field descriptions are displayed next to the values if this width is free, and below them otherwise. */
 const DESCRIPTION_WIDTH = 56;
 
 function hasInlineDescriptions(state: ScreenState, width: number): boolean {

@@ -1,9 +1,8 @@
-/** Rows of the screen as data: pieces of text with a tone, fitted to a width and painted into terminal codes. */
+/** Screen rows as data: styled text spans that are fitted to a width and painted as ANSI escape codes. */
 import { displayWidth, splitGraphemes, truncateEnd } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
 import { type Theme, TONE_CODES, type Tone } from './look.js';
 
-/** A piece of a row. */
 export interface TextSpan {
   readonly text: string;
   readonly tone?: Tone;
@@ -12,28 +11,24 @@ export interface TextSpan {
   readonly inverse?: boolean;
 }
 
-/** A row, from left to right. */
 export type ScreenRow = readonly TextSpan[];
 
-/** How a piece looks. */
 export type SpanStyle = Omit<TextSpan, 'text'>;
 
-/** A piece of text; whatever it holds is made safe here, so that nothing can reach the screen another way. */
+/** Creates a span and sanitizes its text, so that no control sequence can reach the screen. */
 export function span(text: string, style: SpanStyle = {}): TextSpan {
   return { text: sanitize(text), ...style };
 }
 
-/** A piece in the background: labels, hints, what is out of date. */
 export function dim(text: string): TextSpan {
   return span(text, { dim: true });
 }
 
-/** The cells that a row takes. */
 export function rowWidth(row: ScreenRow): number {
   return row.reduce((sum, piece) => sum + displayWidth(piece.text), 0);
 }
 
-/** The row in exactly `width` cells: cut with a mark, or filled with blanks. */
+/** Fits a row to exactly `width` cells, by truncating it with an ellipsis or padding it with spaces. */
 export function fitRow(row: ScreenRow, width: number, theme: Theme): ScreenRow {
   const fitted: TextSpan[] = [];
   let remaining = width;
@@ -44,7 +39,7 @@ export function fitRow(row: ScreenRow, width: number, theme: Theme): ScreenRow {
       remaining -= displayWidth(text);
       continue;
     }
-    // Not even the mark fits: it takes the place of the last cell.
+    // No cell is left for the ellipsis, so it replaces the last one.
     if (text === '' && remaining === 0) return endWithEllipsis(fitted, theme);
     fitted.push({ ...piece, text });
     remaining -= displayWidth(text);
@@ -54,7 +49,7 @@ export function fitRow(row: ScreenRow, width: number, theme: Theme): ScreenRow {
   return fitted;
 }
 
-/** The letters `from` to `to` of a row's text, each as it looks. */
+/** Returns the characters `from` to `to` of a row, keeping their styles. */
 export function sliceRow(row: ScreenRow, from: number, to: number): ScreenRow {
   const pieces: TextSpan[] = [];
   let at = 0;
@@ -77,19 +72,19 @@ function endWithEllipsis(row: readonly TextSpan[], theme: Theme): ScreenRow {
   return [...row.slice(0, -1), { ...last, text: head.join('') + ellipsis }];
 }
 
-/** Left and right part of a row, the right one at the right edge. Where both do not fit the right one goes. */
+/** Aligns `left` and `right` at the two edges of a row. If both do not fit, `right` is dropped. */
 export function justify(left: ScreenRow, right: ScreenRow, width: number): ScreenRow {
   const gap = width - rowWidth(left) - rowWidth(right);
   if (gap < 1 || right.length === 0) return left;
   return [...left, { text: ' '.repeat(gap) }, ...right];
 }
 
-/** The whole row in the background, its colours gone: for values that are out of date. */
+/** Dims a row and removes its colours, for stale values. */
 export function fadeRow(row: ScreenRow): ScreenRow {
   return row.map(({ text }) => ({ text, dim: true }));
 }
 
-/** The row as a line of terminal codes. Neighbours that look the same share theirs. */
+/** Renders a row with ANSI escape codes. Adjacent spans of the same style share one code. */
 export function paintRow(row: ScreenRow, theme: Theme): string {
   let painted = '';
   let codes = '';
@@ -103,7 +98,6 @@ export function paintRow(row: ScreenRow, theme: Theme): string {
   return codes === '' ? painted : painted + RESET;
 }
 
-/** The row as plain text, without blanks at its end. */
 export function rowText(row: ScreenRow, theme: Theme): string {
   const text = row.map((piece) => piece.text).join('');
   return (theme.ascii ? toAscii(text) : text).trimEnd();
@@ -111,7 +105,6 @@ export function rowText(row: ScreenRow, theme: Theme): string {
 
 const RESET = '\u001b[0m';
 
-/** What gives a piece its look; '' for plain text. */
 function ansiCodeOf({ bold, dim, inverse, tone = 'plain' }: TextSpan, theme: Theme): string {
   const colour = theme.colour ? TONE_CODES[tone] : null;
   const codes = [bold ? 1 : null, dim ? 2 : null, inverse ? 7 : null, colour].filter((code) => code !== null);
@@ -127,7 +120,7 @@ function toAscii(text: string): string {
     .join('');
 }
 
-/** `width` bars, of which one of height `top` fills its cell. */
+/** Draws the last `width` values as bars. A value of `peak` fills its cell. */
 export function sparkline(
   values: readonly number[],
   width: number,
@@ -141,14 +134,14 @@ export function sparkline(
   return bars.join('').padStart(width, spark[0] ?? ' ');
 }
 
-/** A part of a row with its forms, longest first. */
+/** A part of a row with alternative renderings, longest first. */
 export interface RowSegment {
   readonly variants: readonly ScreenRow[];
-  /** Those with the greatest number give way first; 0 never goes. */
+  /** Segments with higher values are shortened and dropped first. A segment with 0 is never dropped. */
   readonly dropPriority: number;
 }
 
-/** Joins segments with `mark`. If they exceed `width` cells, it first shortens them and then drops some. */
+/** Joins segments with `separator`. If they exceed `width` cells, it first shortens them and then drops some. */
 export function joinSegments(segments: readonly RowSegment[], width: number, separator: string): ScreenRow {
   const choices = segments.map((segment) => ({ segment, variantIndex: 0, isVisible: true }));
   const byDropPriority = [...choices].sort((a, b) => b.segment.dropPriority - a.segment.dropPriority);

@@ -1,21 +1,21 @@
 /**
- * Rows that Ink places and never sees: it takes styled text apart letter by letter, in every frame. A letter that nobody can type stands for
- * each row until the frame is whole.
+ * Hides painted rows from Ink, which would parse styled text character by character in every frame. Ink lays out one
+ * private-use character per row, which is replaced when the frame is complete.
  */
 
-/** The first of the private letters of Unicode: text from outside has none of them, they are made safe. */
+/** The first private-use code point. External text cannot contain these, because `sanitize` replaces them. */
 const PRIVATE_USE_START = 0xe000;
 
 export class RowPlaceholders {
   #rows: { readonly text: string; readonly width: number }[] = [];
 
-  /** Takes a row of `width` cells, painted; gives what stands for it. */
+  /** Stores a painted row of `width` cells, and returns its placeholder character. */
   put(text: string, width: number): string {
     this.#rows.push({ text, width });
     return String.fromCharCode(PRIVATE_USE_START + this.#rows.length - 1);
   }
 
-  /** The frame with all rows in their places. They are forgotten. */
+  /** Replaces all placeholders in the frame with their rows, and clears the stored rows. */
   fill(frame: string): string {
     const filled = frame.split('\n').map((line) => this.#fillLine(line).trimEnd());
     this.#rows = [];

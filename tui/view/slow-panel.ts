@@ -1,4 +1,4 @@
-/** The commands that took longest within the last hour, and where their time went. */
+/** The panel of the slowest commands of the last hour, and what they waited for. */
 import type { SlowState } from '../../protocol/node-state.js';
 import { describeWaits, takeSlowest } from '../session/slowest.js';
 import type { ScreenState } from '../session/state.js';

@@ -1,4 +1,4 @@
-/** Tables: arrays of objects with a column for each key, fitted to a width. */
+/** Renders an array of objects as a table with one column per key, fitted to a width. */
 
 import { ownValue } from '../../protocol/records.js';
 import { formatDuration, isEmptyValue } from '../spelling.js';
@@ -7,16 +7,14 @@ import type { Theme } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
 import { formatCellValue, isDuration, isPlainObject } from './value.js';
 
-/** Rows of a table that are shown. */
 export const TABLE_ROWS_MAX = 200;
-/** Narrowest that a column is squeezed to, and its head where its content is narrower still, cells. */
+/** The minimum width to which a column is shrunk. A column with narrower content can shrink to `HEADER_WIDTH_MIN`. */
 const COLUMN_WIDTH_MIN = 6;
 const HEADER_WIDTH_MIN = 4;
-/** Cells between two columns, and where not all fit otherwise. */
+/** The cells between two columns. `GAP_MIN` applies if the table does not fit otherwise. */
 const GAP = 2;
 const GAP_MIN = 1;
 
-/** True for what is shown as a table: a list of objects that is not empty. */
 export function isTable(value: unknown): value is readonly Readonly<Record<string, unknown>>[] {
   return Array.isArray(value) && value.length > 0 && value.every(isPlainObject);
 }
@@ -24,16 +22,12 @@ export function isTable(value: unknown): value is readonly Readonly<Record<strin
 interface TableColumn {
   readonly key: string;
   readonly cells: readonly string[];
-  /** Numbers stand at the right. */
   readonly isNumeric: boolean;
-  /** No object has anything there. */
   readonly isEmpty: boolean;
-  /** Width of the widest cell. */
   readonly contentWidth: number;
   readonly width: number;
 }
 
-/** The rows of a table: a head, the objects, and a word about those left out. */
 export function tableRows(
   list: readonly Readonly<Record<string, unknown>>[],
   width: number,
@@ -53,12 +47,10 @@ export function tableRows(
   return omitted > 0 ? [header, ...rows, [dim(`and ${omitted} more`)]] : [header, ...rows];
 }
 
-/** True when each cell of the table can be read to its end. */
 export function fitsUntruncated(list: readonly Readonly<Record<string, unknown>>[], width: number): boolean {
   return layOutTable(list, width).columns.every((column) => column.width >= column.contentWidth);
 }
 
-/** Columns with as many cells between two of them. */
 interface TableLayout {
   readonly columns: readonly TableColumn[];
   readonly gapWidth: number;
@@ -88,8 +80,8 @@ function cellText(key: string, value: unknown): string {
 }
 
 /**
- * Where not all fit, leaves out columns without content, then stands columns closer, then cuts heads, which can be guessed, and then takes from the widest. What
- * still does not fit is cut at the edge with the row.
+ * Fits columns to `width` by dropping empty columns, narrowing the gaps, truncating headers and then shrinking the
+ * widest columns, in that order. Anything that still does not fit is truncated with the row.
  */
 function shrinkToFit(columns: readonly TableColumn[], width: number): TableLayout {
   const excessOf = (subset: readonly TableColumn[], gapWidth: number) =>
@@ -107,7 +99,7 @@ function shrinkToFit(columns: readonly TableColumn[], width: number): TableLayou
   return { columns: shrunk, gapWidth };
 }
 
-/** The column that has the most to give above a width of its own; undefined when none has. */
+/** Returns the column that exceeds its minimum width by most; undefined if none exceeds it. */
 function findMostShrinkable<T extends TableColumn>(
   columns: readonly T[],
   minWidthOf: (candidate: T) => number,

@@ -1,25 +1,23 @@
-/** Values as people read them: JSON with the quotes only where they are needed, in one row of coloured pieces. */
+/** Renders values for display as one styled row of JSON, with quotes only where they are needed. */
 
 import { formatCount, formatDuration } from '../spelling.js';
 import type { SpanStyle } from './row.js';
 import { type ScreenRow, span, type TextSpan } from './row.js';
 
-/** Letters of a value in one row; the rest is cut. */
+/** The maximum number of characters of a value in one row. The rest is truncated. */
 const VALUE_LENGTH_MAX = 2000;
-/** Bytes shown of a binary value. */
 const BYTES_SHOWN_MAX = 32;
-/** Nesting shown; deeper parts are only hinted at. */
+/** Values that are nested deeper than this are replaced with an ellipsis. */
 const DEPTH_MAX = 6;
 
 const PLAIN_STYLE: SpanStyle = {};
 const PUNCTUATION_STYLE: SpanStyle = { dim: true };
 
-/** A value in one row, as it can be typed. */
 export function valueRow(value: unknown): ScreenRow {
   return renderValue(value).spans;
 }
 
-/** The same, or null when a part of it would have to be left out. */
+/** Renders a value in one row, or returns null if any part of it would be omitted. */
 export function wholeValueRow(value: unknown): ScreenRow | null {
   const { spans, isComplete } = renderValue(value);
   return isComplete ? spans : null;
@@ -32,7 +30,7 @@ function renderValue(value: unknown): { spans: ScreenRow; isComplete: boolean } 
   return { spans, isComplete: budget.remaining > 0 && !budget.isTruncated };
 }
 
-/** A record in one row: its keys and values without braces around them. */
+/** Renders an object's keys and values in one row, without the enclosing braces. */
 export function recordRow(record: Readonly<Record<string, unknown>>): ScreenRow {
   const spans: TextSpan[] = [];
   writeEntries(record, spans, { remaining: VALUE_LENGTH_MAX, isTruncated: false }, 0, '  ', true);
@@ -41,12 +39,12 @@ export function recordRow(record: Readonly<Record<string, unknown>>): ScreenRow 
 
 const DURATION_FIELDS: ReadonlySet<string> = new Set(['since', 'ttl', 'age', 'oldest', 'left', 'until', 'every']);
 
-/** True for the milliseconds that stand in a field or a column of this name. */
+/** True if the value is a number, and fields of this name hold milliseconds. */
 export function isDuration(key: string, value: unknown): value is number {
   return typeof value === 'number' && DURATION_FIELDS.has(key);
 }
 
-/** A value as plain text in one line: a cell of a table. Text stands without quotes. */
+/** Formats a value as plain text for a table cell. Strings are not quoted. */
 export function formatCellValue(value: unknown): string {
   if (typeof value === 'string') return value;
   if (typeof value === 'number') return formatNumber(value);
@@ -59,16 +57,14 @@ export function formatCellValue(value: unknown): string {
     .join('');
 }
 
-/** True for `{...}` and for nothing else. */
 export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
   return !(value instanceof Uint8Array || value instanceof Date || value instanceof Map);
 }
 
 interface LengthBudget {
-  /** Letters. */
   remaining: number;
-  /** Something was left out for another reason than its length. */
+  /** True if something was omitted because of the depth limit or the limit on binary bytes. */
   isTruncated: boolean;
 }
 
@@ -98,7 +94,6 @@ function writeValue(value: unknown, spans: TextSpan[], budget: LengthBudget, dep
   } else writeText(spans, budget, String(value), PLAIN_STYLE);
 }
 
-/** Stands for what lies deeper. */
 function writeEllipsis(spans: TextSpan[], budget: LengthBudget): void {
   budget.isTruncated = true;
   writeText(spans, budget, '…', PUNCTUATION_STYLE);
@@ -134,7 +129,7 @@ function writeEntries(
   }
 }
 
-/** Exact, whatever the size: what is shown can be typed again. */
+/** Never rounds, so that the displayed number can be typed again. */
 function formatNumber(number: number): string {
   return Object.is(number, -0) ? '0' : String(number);
 }

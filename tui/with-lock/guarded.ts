@@ -1,4 +1,4 @@
-/** Runs a program while a lock is held. When the lock is lost, ends the program and all processes that it has started. */
+/** Runs a program while a lock is held. If the lock is lost, terminates the program and all its descendants. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { constants } from 'node:os';
@@ -7,44 +7,39 @@ import { ignoringSighup } from '../terminal/nohup.js';
 import { identifyProcess, ProcessTree } from './started.js';
 import { Watchdog } from './watchdog.js';
 
-/** What the program is run with. */
 export interface GuardOptions {
   readonly environment: NodeJS.ProcessEnv;
-  /** Time between SIGTERM and SIGKILL when the lock is lost, ms. */
+  /** Time between SIGTERM and SIGKILL if the lock is lost. */
   readonly killAfter_ms: number;
-  /** Remaining time for which the lock cannot go to another holder if this process dies now, ms. Default: no limit. */
+  /** Remaining time for which the lock cannot go to another holder if this process dies now. Default: no limit. */
   safeFor_ms?(): number;
-  /** The program goes on when its terminal is closed. */
   readonly outlivesTerminal: boolean;
-  /** Calls back with the signals that are to be passed on. Returns the way to stop. */
+  /** Calls `listener` with each signal to forward to the program. Returns a function that unsubscribes. */
   onSignal(listener: (signal: NodeJS.Signals) => void): () => void;
 }
 
-/** How the program ended. */
 export interface ProgramExit {
-  /** The exit code for the shell: that of the program, 128 + n if signal n ended the program, 126 or 127 if it never ran. */
+  /** The program's exit code, 128 + n if signal n terminated it, or 126 or 127 if it never ran. */
   readonly code: number;
-  /** Why the program never ran, or why the watchdog made it end; otherwise null. */
+  /** Why the program never ran, or why the watchdog terminated it; otherwise null. */
   readonly failure: string | null;
 }
 
-/** The exit codes of shells for a program that cannot be run, and for one that is not there. */
+/** The conventional exit codes of shells. */
 const EXIT_CANNOT_RUN = 126;
 const EXIT_NOT_FOUND = 127;
 const EXIT_SIGNAL_BASE = 128;
 
-/** The part of a lock that is used here. */
 export type GuardingLock = Pick<Lock, 'name' | 'token' | 'fence' | 'signal'>;
 
-/** The variable that marks the processes of this program, with a value of its own: see started.ts. If `with-lock` is nested, it has one value for each level. */
+/** The environment variable whose unique value marks a program's processes: one value per nested `with-lock`. */
 const MARKER_VARIABLE = 'CONCORD_WITH_LOCK';
 
-/** Signals that ask a program to end. */
 const TERMINATION_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM']);
 
 /**
- * Runs the program to its end, on the streams of this process. Processes that it leaves behind go on; but when a signal or the loss of the lock has ended
- * the program, they are ended first. Never rejects. Does not release the lock.
+ * Runs the program on this process's standard streams. Processes that it leaves behind keep running, unless a signal or
+ * the loss of the lock ended the program: then they are terminated first. Never rejects or releases the lock.
  */
 export async function runGuarded(
   lock: GuardingLock,
@@ -63,14 +58,14 @@ export async function runGuarded(
   };
   let tree: ProcessTree | undefined;
   let isExitRequested = false;
-  // Listen before the program begins: it must never run while a signal could end or stop this process alone.
+  // Listen before spawning: the program must never run while a signal could terminate or stop only this process.
   const stopForwarding = options.onSignal((signal) => {
     isExitRequested ||= TERMINATION_SIGNALS.has(signal);
     tree?.signal(signal);
   });
   const terminate = () => tree?.terminate(options.killAfter_ms);
   let watchdogFailure: string | null = null;
-  // Start it first, so that there is no moment in which the program runs without it.
+  // Start the watchdog first, so that the program never runs without it.
   const watchdog = new Watchdog({
     mark: marker,
     killAfter_ms: options.killAfter_ms,

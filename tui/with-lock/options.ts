@@ -9,21 +9,20 @@ import { addGlobalOptions } from '../options.js';
 
 const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
 
-/** The options of `with-lock` besides those of all subcommands. Times in ms. */
+/** The options that are specific to `with-lock`. All times are in ms. */
 export interface WithLockOptions {
   readonly mode: LockMode;
-  /** How long to wait for the lock; 0: not at all. */
+  /** How long to wait for the lock; 0 fails immediately if it is held. */
   readonly wait: number;
-  /** The lock is lost after this time; 0: it is held until the program ends. */
+  /** The lock is lost after this time; 0 holds it until the program exits. */
   readonly hold: number;
-  /** Time for which nobody else gets the lock after this process has died. */
+  /** How long the lock stays unavailable to other sessions after this process has died. */
   readonly delay: number;
   readonly note: string;
-  /** Time between SIGTERM and SIGKILL when the lock is lost. */
+  /** Time between SIGTERM and SIGKILL if the lock is lost. */
   readonly killAfter: number;
 }
 
-/** The options when none is given. */
 export const WITH_LOCK_DEFAULTS: WithLockOptions = {
   mode: 'x',
   wait: WAIT_MS,
@@ -33,7 +32,6 @@ export const WITH_LOCK_DEFAULTS: WithLockOptions = {
   killAfter: 10_000,
 };
 
-/** The subcommand: `concord with-lock build -- make`. */
 export function createWithLockCommand(): Command {
   const mode = new Option('--mode <mode>', 'lock mode: x exclusive, u update or s shared (default: x)');
   const command = new Command('with-lock')

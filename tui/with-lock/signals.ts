@@ -1,32 +1,32 @@
 /**
- * The signals that `with-lock` has to pass on to its program. Keyboards, `timeout` and many supervisors signal the whole process group: the program has
- * that signal already, and may take a second one as a wish to end at once.
+ * Selects the signals that `with-lock` forwards to its program. The terminal, `timeout` and many service managers
+ * signal the whole process group. The program then already has the signal, and may treat a second one as a forced exit.
  *
- * A process beside this one finds out which signals these are, because Node does not say who sent a signal, or to whom. A program with a process group of
- * its own would get only what is passed on, but Node makes a new group only in a new session, without the terminal where ssh and sudo ask for passwords.
- * The program would also live on when somebody kills the whole group, and nobody would hold its lock any more.
+ * A helper process detects such signals, because Node.js does not report a signal's sender or target. The program
+ * cannot get its own process group instead: Node.js creates one only in a new session, without the terminal on which
+ * ssh and sudo ask for passwords. The program would also survive a kill of the whole group, and run without its lock.
  */
 import { spawn } from 'node:child_process';
 import { afterDuplicateSignals } from '../../protocol/signal-echoes.js';
 import { onSignals } from '../control-flow.js';
 import { shouldOutliveTerminal } from '../terminal/nohup.js';
 
-/** Signals that ask something of a program. The others are about faults, children and pipes of the process itself, or cannot be caught. */
+/** Omits signals that cannot be caught, and those about this process's own faults, children and pipes. */
 const FORWARDED_SIGNALS: readonly NodeJS.Signals[] = [
   ...(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGABRT', 'SIGTERM', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH', 'SIGCONT'] as const),
   ...(['SIGALRM', 'SIGVTALRM', 'SIGPROF', 'SIGXCPU', 'SIGURG', 'SIGIO', 'SIGPWR', 'SIGSTKFLT'] as const),
 ];
 
-/** Keeps this process alive through all of these signals. Returns the way to stop. */
+/** Keeps this process alive when it receives one of `FORWARDED_SIGNALS`. Returns a function that undoes this. */
 export function ignoreSignals(): () => void {
   return onSignals(FORWARDED_SIGNALS, () => {});
 }
 
-/** Calls back with each signal that was sent to this process and not to its whole group. Returns the way to stop. */
+/** Calls `listener` for signals sent to this process but not its group. Returns a function that unsubscribes. */
 export function onDirectSignals(listener: (signal: NodeJS.Signals) => void): () => void {
   const probe = new GroupSignalProbe();
   const ignoresHangup = shouldOutliveTerminal();
-  /** The signals of the last moment, each with whether it was sent to this process alone. */
+  /** Recently received signals, each with whether it was sent only to this process. */
   const recent = new Map<NodeJS.Signals, Promise<boolean>>();
   const handleSignal = async (signal: NodeJS.Signals) => {
     const isDirect = probe.hasSurvived();
@@ -35,11 +35,11 @@ export function onDirectSignals(listener: (signal: NodeJS.Signals) => void): () 
       recent.set(signal, isDirect);
       afterDuplicateSignals(() => recent.delete(signal));
     }
-    // After a signal from the keyboard, which all have heard, npm sends this process the same signal once more.
+    // After a keyboard signal, which the whole group has received, npm sends the same signal to this process again.
     const isEcho = previous !== undefined && !(await previous);
     if ((await isDirect) && !isEcho && !(ignoresHangup && signal === 'SIGHUP')) listener(signal);
   };
-  // When this process is stopped, the program has to stop too: it would run on while the lock runs out.
+  // If this process is suspended, the program must be suspended too, or it would run while the lock expires.
   const suspend = () => {
     listener('SIGTSTP');
     process.off('SIGTSTP', suspend);
@@ -60,15 +60,12 @@ export function onDirectSignals(listener: (signal: NodeJS.Signals) => void): () 
   };
 }
 
-/**
- * A process in the group of this one, which answers each line that it gets. A signal to the whole group ends it. A signal to this process alone does not
- * reach it.
- */
+/** A `cat` process in this process group. A signal to the group kills it; a signal to this process does not. */
 class GroupSignalProbe {
   #cat = startCat();
   #lastCheck = Promise.resolve(true);
 
-  /** Resolves false when the signal that just came has reached the whole group. One look after another: each death stands for one signal. */
+  /** Resolves to false if the latest signal hit the whole group. Checks are serialized: one death per signal. */
   hasSurvived(): Promise<boolean> {
     this.#lastCheck = this.#lastCheck.then(() => this.#ping());
     return this.#lastCheck;
@@ -76,7 +73,7 @@ class GroupSignalProbe {
 
   async #ping(): Promise<boolean> {
     const { process, echoes } = this.#cat;
-    // Without a witness nobody can tell. A program that hears a signal twice is better off than one that never hears it.
+    // Without a probe the target is unknown. Forward the signal, because a duplicate is safer than a lost signal.
     if (process.pid === undefined) return true;
     process.stdin.write('\n');
     const { done } = await echoes.next();
@@ -89,7 +86,7 @@ class GroupSignalProbe {
   }
 }
 
-/** Starts a witness. Its `answers` end when it dies. */
+/** The returned `echoes` iterator ends when the process dies. */
 function startCat() {
   const process = spawn('cat', { cwd: '/', stdio: ['pipe', 'pipe', 'ignore'] });
   process.on('error', () => {});

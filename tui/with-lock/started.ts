@@ -1,9 +1,9 @@
 /**
- * Finds all processes that a program has started, to signal them. They are its descendants, and those that have a mark of the program in their
- * environment: a process whose parent has ended descends from it no longer.
+ * Finds and signals all processes that a program has started: its descendants, and processes with the program's marker
+ * in their environment, because an orphan is no longer a descendant.
  *
- * Their process group cannot tell them: `with-lock` and the rest of its pipeline are in the same one (signals.ts says why). Linux could make orphans the
- * children of `with-lock`, but only by a system call that Node does not have. A cgroup would hold them all, but few users may make one.
+ * The process group cannot identify them, because `with-lock` and the rest of its pipeline share it. A Linux subreaper
+ * could adopt orphans, but Node.js lacks that system call. A cgroup would work, but few users can create one.
  */
 import { execFileSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
@@ -11,23 +11,21 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { tryOr } from '../control-flow.js';
 import { parseProcStat, readProcFile } from '../proc-text.js';
 
-/** Time between two looks at which processes are left, ms. */
 const POLL_INTERVAL_MS = 50;
 
 /** Identifies a process even after its pid has been reused. */
 export interface ProcessIdentity {
   readonly pid: number;
-  /** When the process started, in the system's own notation; '' if the system does not tell. */
+  /** When the process started, in the system's own notation; '' if it is unavailable. */
   readonly start: string;
 }
 
-/** A process as the system lists it. */
 export interface ListedProcess extends ProcessIdentity {
   readonly parent: number;
   readonly isMarked: boolean;
 }
 
-/** The `known` processes, the marked ones, and all their descendants. Parents come first: a shell must not begin its next step. */
+/** Returns known and marked processes and descendants. Parents come first, so a shell cannot run its next command. */
 export function selectProcessTree(
   known: readonly ProcessIdentity[],
   listed: readonly ListedProcess[],
@@ -43,21 +41,20 @@ export function selectProcessTree(
   return [...addChildren(new Set([...found].filter(({ parent }) => !pids.has(parent))))];
 }
 
-/** The identity of a child of this process whose exit has not been handled yet, so that its pid is still its own. */
+/** `pid` must be a child of this process whose exit has not been handled, so that the pid cannot have been reused. */
 export function identifyProcess(pid: number): ProcessIdentity {
   if (process.platform === 'linux') return { pid, start: parseProcStat(readProcFile(`${pid}/stat`)).start };
   return { pid, start: runPs('-o', 'lstart=', '-p', `${pid}`).trim() };
 }
 
-/** A running program with all processes that it has started. */
 export class ProcessTree {
   readonly #marker: string;
   #root: ProcessIdentity | null;
-  /** The processes of the last look. One that has cleared its environment is thus still found after its parent has ended. */
+  /** The result of the last scan. It keeps track of an orphan even if the orphan has cleared its environment. */
   #known: readonly ProcessIdentity[];
   #termination: Promise<void> | null = null;
 
-  /** `mark`: a text that stands in the environment of this program, and of no other. */
+  /** `marker` is a string that occurs only in the environment of this program and its descendants. */
   constructor(root: ProcessIdentity | null, marker: string) {
     this.#root = root;
     this.#known = root === null ? [] : [root];
@@ -68,12 +65,12 @@ export class ProcessTree {
     for (const pid of this.#scan()) sendSignal(pid, name);
   }
 
-  /** To be called when the program itself has ended: another process may soon get its id. */
+  /** Must be called when the program itself has exited, because its pid can then be reused. */
   onRootExit(): void {
     this.#root = null;
   }
 
-  /** Asks all processes to end, and kills those that are left after `killAfter_ms`. Resolves when none is left. */
+  /** Sends SIGTERM to all processes, and SIGKILL after `killAfter_ms`. Resolves when none is left. */
   terminate(killAfter_ms: number): Promise<void> {
     this.#termination ??= this.#terminate(killAfter_ms);
     return this.#termination;
@@ -84,13 +81,13 @@ export class ProcessTree {
     const signalled = new Set<number>();
     for (let remaining = this.#scan(); remaining.length > 0; remaining = this.#scan()) {
       if (performance.now() >= killAt) {
-        // Processes of another user are out of reach.
+        // Stop if none of the remaining processes can be signalled, because they belong to another user.
         if (!remaining.map((pid) => sendSignal(pid, 'SIGKILL')).includes(true)) return;
       } else {
         for (const pid of remaining.filter((candidate) => !signalled.has(candidate))) {
           signalled.add(pid);
           sendSignal(pid, 'SIGTERM');
-          // A stopped process gets SIGTERM only when it goes on.
+          // A stopped process handles SIGTERM only after it is resumed.
           sendSignal(pid, 'SIGCONT');
         }
       }
@@ -108,7 +105,7 @@ export class ProcessTree {
   }
 }
 
-/** False when there is no such process, or it is another user's. */
+/** Returns false if the process does not exist or belongs to another user. */
 function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
   return tryOr(() => process.kill(pid, signal), false);
 }
@@ -122,7 +119,7 @@ function listFromProc(marker: string): ListedProcess[] {
   });
 }
 
-/** For macOS and the BSDs, whose `ps` shows the environment behind the command. */
+/** For macOS and the BSDs, where `ps` prints the environment after the command. */
 function listFromPs(marker: string): ListedProcess[] {
   return parsePs(runPs('-A', '-E', '-ww', '-o', 'pid=,ppid=,state=,lstart=,command='), marker);
 }
@@ -136,7 +133,7 @@ export function parsePs(text: string, marker: string): ListedProcess[] {
   });
 }
 
-/** '' if `ps` fails. */
+/** Returns '' if `ps` fails. */
 function runPs(...args: string[]): string {
   // The notation of the start time must not depend on the locale or the time zone.
   const env = { ...process.env, LC_ALL: 'C', TZ: 'UTC' };

@@ -1,4 +1,4 @@
-/** The watchdog process of `with-lock`. See watchdog.ts. */
+/** Entry point of the watchdog process, which terminates the program if `with-lock` dies or stays suspended. */
 import { machineUptimeMs } from '../../protocol/clock.js';
 import { ignoreSignals } from './signals.js';
 import { ProcessTree } from './started.js';
@@ -7,7 +7,7 @@ import type { WatchdogReport } from './watchdog.js';
 const TICK_MS = 100;
 /**
  * After this many ticks without a report, `with-lock` counts as stopped. While it reports, it handles the loss of the
- * lock itself. Ticks are counted instead of time, because a sleep of the machine silences both processes.
+ * lock itself. Ticks are counted instead of time, because a system sleep pauses both processes.
  */
 const SILENT_TICKS_MAX = 7;
 /** A stopped `with-lock` may still continue, so its program gets SIGTERM only this long before SIGKILL. */

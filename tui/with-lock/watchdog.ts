@@ -1,6 +1,6 @@
 /**
- * The watchdog ends the program if `with-lock` cannot, because it was killed, has crashed or is stopped. It is a
- * process (watchdog-main.ts) that reads reports from a pipe, which the kernel closes however `with-lock` ends.
+ * The watchdog terminates the program if `with-lock` cannot, because it was killed, has crashed or is stopped. It is a
+ * separate process that reads reports from a pipe, which the kernel closes however `with-lock` exits.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
@@ -10,24 +10,24 @@ import type { ProcessIdentity } from './started.js';
 
 const WATCHDOG_PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta.url));
 const REPORT_INTERVAL_MS = 200;
-/** A watchdog that is killed is restarted, unless it has died this often in a row, each time within `SHORT_LIFE_MS`. */
+/** A killed watchdog is restarted, unless it has died this many times in a row, each within `EARLY_EXIT_MS`. */
 const EARLY_EXITS_MAX = 10;
 const EARLY_EXIT_MS = 1000;
 
-/** One line of JSON to the watchdog. Each report is complete, so a restarted watchdog needs no earlier one. */
+/** One JSON line to the watchdog. Each report is complete, so a restarted watchdog needs no earlier one. */
 export interface WatchdogReport {
   readonly mark: string;
-  /** Null until the program has been spawned. The mark finds the program in that interval. */
+  /** Null until the program has been spawned. Until then, the watchdog finds the program by its marker. */
   readonly root: ProcessIdentity | null;
   readonly killAfter_ms: number;
-  /** The lock cannot go to another holder before this `machineTime`. Null if there is no limit. */
+  /** The lock cannot go to another holder before this `machineUptimeMs`. Null if there is no limit. */
   readonly safeUntil_ms: number | null;
 }
 
 export interface WatchdogOptions extends Pick<WatchdogReport, 'mark' | 'killAfter_ms'> {
-  /** Remaining time for which the lock cannot go to another holder, in milliseconds. */
+  /** Remaining time for which the lock cannot go to another holder. */
   safeFor_ms(): number;
-  /** The program must end: the watchdog cannot run, or has begun to end the program. */
+  /** Called if the program must be terminated: the watchdog cannot run, or has begun to terminate it. */
   onFailure(message: string): void;
 }
 
@@ -38,7 +38,7 @@ export class Watchdog {
   #root: ProcessIdentity | null = null;
   #earlyExits = 0;
 
-  /** Does not wait for the watchdog to start: the pipe keeps the reports, and the end of the pipe, until it reads. */
+  /** Does not wait for the watchdog to start, because the pipe buffers the reports and its own closing. */
   constructor(options: WatchdogOptions) {
     this.#options = options;
     this.#timer = setInterval(() => this.#sendReport(), REPORT_INTERVAL_MS);
@@ -50,7 +50,7 @@ export class Watchdog {
     this.#sendReport();
   }
 
-  /** To be called once the program has ended. Processes that the program has left behind continue. */
+  /** Must be called once the program has exited. Processes that the program has left behind keep running. */
   dismiss(): void {
     clearInterval(this.#timer);
     this.#child?.kill('SIGKILL');
@@ -61,8 +61,8 @@ export class Watchdog {
     const { NODE_OPTIONS: _options, NODE_EXTRA_CA_CERTS: _ca, CONCORD_SECRET: _secret, ...env } = process.env;
     const started_ms = performance.now();
     try {
-      // In a session of its own it gets no signal from the terminal or to the process group. It inherits no stream, so
-      // it does not keep a pipeline open.
+      // In its own session, the watchdog gets no signal from the terminal or to the process group. It inherits no
+      // stream, so it does not keep a shell pipeline open.
       const child = spawn(process.execPath, [WATCHDOG_PROGRAM], {
         cwd: '/',
         env,
@@ -98,7 +98,7 @@ export class Watchdog {
 
   #sendReport(): void {
     const { mark, killAfter_ms, safeFor_ms } = this.#options;
-    // In this order, a pause between the two clocks makes the time earlier and never later.
+    // Read the clock first, so that a pause between the two calls makes the deadline earlier and never later.
     const until_ms = machineUptimeMs() + safeFor_ms();
     const safeUntil_ms = Number.isFinite(until_ms) ? until_ms : null;
     const report: WatchdogReport = { mark, root: this.#root, killAfter_ms, safeUntil_ms };

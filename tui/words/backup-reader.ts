@@ -1,4 +1,4 @@
-/** Reads the state of a running cluster, and turns it into the bytes of a backup. */
+/** Reads the state of a running cluster and encodes it as a backup archive. */
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BackupWriter, RECORD_KIND } from '../../protocol/backup.js';
@@ -10,9 +10,8 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { CommandCall } from '../session/call.js';
 import { ProgressMeter } from './meter.js';
 
-/** Bytes a second: commands come first. */
+/** Backups are throttled so that they do not slow down client commands. */
 const BYTES_PER_S_MAX = 24 << 20;
-/** Pause before a group is asked again that has no leader now, ms. */
 const RETRY_DELAY_MS = 100;
 const UNAVAILABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'NOT_LEADER',
@@ -23,10 +22,9 @@ const UNAVAILABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'DEADLINE',
   'TIMEOUT',
 ]);
-/** A probe that gets no response is repeated after this time, because another node may have become the leader. */
+/** An unanswered probe is resent after this time, because another node may have become the leader. */
 const PROBE_TIMEOUT_MS = 2000;
 
-/** The answers of a node to `backup`. */
 interface BackupStartResponse {
   readonly reading: number;
   readonly head: Buffer;
@@ -40,10 +38,8 @@ export class ClusterBackupReader {
   bytes = 0;
   groups = 0;
   chunks = 0;
-  /** Chunks that a file version names and no node could supply. */
   missingChunks = 0;
   readonly missingShards: string[] = [];
-  /** Nodes whose caches could not be flushed. */
   readonly unflushedNodes: string[] = [];
   readonly #cluster: Cluster;
   readonly #call: CommandCall;
@@ -59,10 +55,7 @@ export class ClusterBackupReader {
     this.#allowsMissingShards = allowsMissingShards;
   }
 
-  /**
-   * Flushes the caches and probes all groups at once, so that a backup that cannot succeed fails within one timeout,
-   * before it has written anything. @throws ConcordError NO_LEADER
-   */
+  /** Flushes caches and probes all Raft groups concurrently, to fail within one timeout and before any output. */
   async prepare(): Promise<void> {
     const { groups, members } = this.#cluster;
     const [isAvailable] = await Promise.all([
@@ -79,7 +72,7 @@ export class ClusterBackupReader {
     yield await this.#throttle(this.#writer.begin('concord', shards.length));
     yield await this.#throttle(this.#writer.addDate(this.#takenAt));
     const files: FileRoot[] = [];
-    // What shards hold may name sessions and locks, which then have to be known: so those who know them come last.
+    // Read the coordination group last, so that it includes every session and lock that the shards refer to.
     for (const group of [...shards, COORDINATION_GROUP])
       for await (const piece of this.#readGroup(group, files)) yield await this.#throttle(piece);
     for await (const chunk of readChunks(files, (hash) => this.#fetchChunk(hash))) {
@@ -92,7 +85,7 @@ export class ClusterBackupReader {
     yield await this.#throttle(this.#writer.end());
   }
 
-  /** Has what is only in the memory of a cache written down. */
+  /** Makes the node write the cache values that it has only in memory to the Raft log. */
   async #flushCache(node: string): Promise<void> {
     await this.#cluster.admin('cache', { flush: true }, this.#call.callOptions(node)).catch((error: unknown) => {
       if (!(error instanceof ConcordError) || error.code === 'CANCELLED' || error.code === 'FORBIDDEN') throw error;
@@ -104,13 +97,13 @@ export class ClusterBackupReader {
     try {
       return (await this.#callLeader(group, { probe: group }, PROBE_TIMEOUT_MS)) !== null;
     } catch (error) {
-      // Release 0.2.0 has no probes. An unavailable group is then found when its turn comes.
+      // Release 0.2.0 has no probes, so an unavailable Raft group is only detected when it is read.
       if (error instanceof ConcordError && error.code === 'INVALID') return true;
       throw error;
     }
   }
 
-  /** @throws ConcordError NO_LEADER unless the backup may lack these groups */
+  /** Omits unavailable Raft groups from the backup. @throws ConcordError NO_LEADER if that is not allowed */
   #omitGroups(groups: readonly string[]): void {
     const hasCoordination = groups.includes(COORDINATION_GROUP);
     if (!hasCoordination && (groups.length === 0 || this.#allowsMissingShards)) {
@@ -158,7 +151,7 @@ export class ClusterBackupReader {
     return null;
   }
 
-  /** Null if no node has the chunk. A node can be cut off from the node that has it, so all members are asked. */
+  /** Returns null if no node has the chunk. Tries every member, because some may be unable to reach its holder. */
   async #fetchChunk(hash: Buffer): Promise<Buffer | null> {
     const members = this.#cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
     for (const node of [undefined, ...members]) {
@@ -177,7 +170,7 @@ export class ClusterBackupReader {
     return (await this.#cluster.admin('backup', argument, this.#call.callOptions(node))).value;
   }
 
-  /** The same piece, not before its time. */
+  /** Delays `piece` as needed to stay below `BYTES_PER_S_MAX`, and reports progress. */
   async #throttle(piece: Buffer): Promise<Buffer> {
     this.bytes += piece.length;
     const ahead_ms = (this.bytes / BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#startedAt);

@@ -1,4 +1,4 @@
-/** `backup --verify`: a trial restore. The restore code belongs to the node, so it runs in a child process. */
+/** Implements `backup --verify` as a trial restore. It runs in a child process, because the node has that code. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises';
@@ -13,7 +13,7 @@ import { describeSystemError } from '../../protocol/system-message.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
 import type { CommandCall } from '../session/call.js';
 
-/** The child inherits an opened file under this name: a path such as /dev/fd/63 means nothing in another process. */
+/** The child inherits the opened backup, because a path such as /dev/fd/63 is invalid in another process. */
 const INHERITED_FD_PATH = '/dev/fd/3';
 const ERROR_PREFIX = 'concord-node verify-backup: ';
 
@@ -29,7 +29,7 @@ export async function verifyBackup(file: string, call: CommandCall): Promise<Bac
       rethrowAs(`the trial restore cannot write to ${tmpdir()} (set TMPDIR to change it)`),
     );
     try {
-      // Opening a FIFO a second time would wait for a writer that may be gone, so its bytes are passed on instead.
+      // Reopening a FIFO would wait for a writer that may have exited, so pipe its bytes to the child instead.
       const isFile = (await handle?.stat())?.isFile() === true;
       const source = handle === null || isFile ? (input ?? handle) : handle.createReadStream({ autoClose: false });
       return await restoreInChild(file, source as Readable | FileHandle, scratchDir, call);
@@ -37,7 +37,7 @@ export async function verifyBackup(file: string, call: CommandCall): Promise<Bac
       await rm(scratchDir, { recursive: true, force: true });
     }
   } finally {
-    // Not awaited: closing waits for a read from a pipe whose writer is silent.
+    // Not awaited, because `close` blocks on a pending read from a pipe whose writer is idle.
     void handle?.close().catch(() => {});
   }
 }
@@ -69,7 +69,7 @@ async function restoreInChild(
   const { stdin } = child;
   let readError: Error | undefined;
   if (isStream && stdin !== null) {
-    // The child stops reading at the first corrupt record, and reports that itself.
+    // Ignore write errors: the child stops reading at the first corrupt record and reports the corruption.
     stdin.on('error', () => {});
     source.pipe(stdin);
     source.on('error', (error) => {

@@ -1,4 +1,4 @@
-/** The word `backup`: writes everything that a cluster holds into one archive while it works, or verifies an archive. */
+/** The `backup` command, which writes all data of a running cluster to one archive, or verifies an archive. */
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
@@ -23,18 +23,17 @@ interface BackupResult {
   readonly bytes: number;
   readonly groups: number;
   readonly chunks: number;
-  /** Chunks of files that no node could supply. */
+  /** Number of file chunks that no node could supply. */
   readonly missing: number;
   readonly missing_shards: readonly string[];
 }
 
 type VerifyResult = { readonly file: string } & BackupContents;
 
-/** Where an archive goes. */
 interface BackupTarget {
   readonly file: string;
   write(pieces: AsyncIterable<Buffer>): Promise<void>;
-  /** Called if the backup fails, also before `write`. Never rejects. */
+  /** Cleans up after a failed backup, even if `write` was not called. Never rejects. */
   abort?(): Promise<void>;
 }
 
@@ -121,13 +120,13 @@ async function runBackup(
   };
 }
 
-/** Updates the metric of the last backup. The backup is valid even if that fails, so a failure is only a note. */
+/** Updates the last-backup metric. The backup is valid even if that fails, so a failure only returns a note. */
 async function recordCompletion(cluster: Cluster, call: CommandCall): Promise<string[]> {
   try {
     await cluster.command('backup.done', [Date.now()], call.callOptions(undefined));
     return [];
   } catch (error) {
-    // A cluster with nodes of 0.2.0 has no such metric.
+    // A cluster with 0.2.0 nodes has no last-backup metric.
     if (isUnknownCommand(error)) return [];
     return [
       `the backup is complete, but the metric for the time of the last backup could not be updated: ${(error as Error).message}`,
@@ -189,7 +188,7 @@ async function createFileTarget(file: string, force: boolean, call: CommandCall)
       ),
     async abort() {
       if (!destination.existing?.isFIFO()) return;
-      // The reader of a FIFO waits until a writer has opened and closed it.
+      // Open and close the FIFO, because its reader blocks until a writer has done so.
       const handle = await open(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(() => null);
       await handle?.close();
     },

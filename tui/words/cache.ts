@@ -1,4 +1,4 @@
-/** The words about the cache: each node keeps copies of the keys that it was asked for, none of them ever stale. */
+/** CLI commands for keys and the cache. Each node caches the keys that clients request, and no copy is ever stale. */
 import { ConcordError } from '../../protocol/errors.js';
 import { routeOperation } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
@@ -18,7 +18,6 @@ const ifVersion = {
   help: 'change the key only if it has this version; 0: only if the key does not exist',
 } as const;
 
-/** The states of a copy, by the letters that stand for them. */
 const MESI_STATES = {
   M: { help: 'modified: the newest value is in the memory of two nodes, not yet in the Raft log', effect: 'reads' },
   E: { help: 'exclusive: only this node has a cached copy of the key', effect: 'reads' },
@@ -31,10 +30,9 @@ const MESI_HELP = Object.entries(MESI_STATES)
   .map(([mesiState, { help }]) => `${mesiState}: ${help}.`)
   .join(' ');
 
-/** How many lines `lines` asks each node for, in the order of their names. */
+/** Maximum number of cache lines that `lines` requests from each node. Nodes return them sorted by key. */
 const LISTED_LINES_MAX = 500;
 
-/** A line as one node has it. */
 type ReportedCacheLine = readonly [key: string, mesiState: MesiState, version: number];
 
 export const CACHE_COMMANDS = {
@@ -305,7 +303,6 @@ function describeWrite(_: unknown, __: unknown, node: string | null): string {
   return `written on ${node}; other cached copies are invalidated`;
 }
 
-/** The row of a node in `cache`. */
 function toCacheStatsRow(node: string, stats: unknown): object {
   const { hits, misses, invalidations, lines, dirty, backup } = stats as Readonly<Record<string, unknown>>;
   return { node, hits, misses, invalidations, lines, dirty, backup: backup || null };
@@ -333,7 +330,6 @@ interface MergedCacheLine {
   readonly states: Record<string, MesiState>;
 }
 
-/** The lines of all nodes, by key. */
 function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, MergedCacheLine> {
   const lines = new Map<string, MergedCacheLine>();
   for (const { id, response } of responses) {
@@ -349,7 +345,7 @@ function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, Merg
 }
 
 function toCacheLineRows(responses: readonly MemberResponse[], shards: number): object[] {
-  // A node that told as many lines as it may can have others behind the last. So nothing behind that key is complete.
+  // A node that returned a full page may have more keys, so results after the page's last key are incomplete.
   const [lastCompleteKey] = responses
     .flatMap(({ response }) => {
       const lines = response instanceof ConcordError ? [] : (response as readonly ReportedCacheLine[]);

@@ -1,4 +1,4 @@
-/** The words about the cluster: its nodes, groups, logs, metrics, members and sessions. */
+/** CLI commands for the cluster: its nodes, Raft groups, logs, metrics, members and sessions. */
 import { ConcordError } from '../../protocol/errors.js';
 import { COUNT_MAX } from '../grammar/limits.js';
 import { escapeHidden } from '../grammar/write.js';
@@ -67,7 +67,7 @@ export const CLUSTER_COMMANDS = {
       ...summarizeStatus(result),
       nodes: omitEmptyZones(result.nodes),
       warnings: result.warnings.map((warning) => ({ warning })),
-      // A recording of release 0.2.0 has no tolerance.
+      // Recordings made by release 0.2.0 have no `tolerance` field.
       ...(result.tolerance && {
         tolerance: formatToleranceLines(result.tolerance, result.nodes).map((tolerance) => ({ tolerance })),
       }),
@@ -180,7 +180,7 @@ export const CLUSTER_COMMANDS = {
         | { readonly nodes: readonly { readonly id: string }[] };
       const shards = cluster.groups.slice(1);
       const leads = (id: string) => shards.filter((group) => cluster.leaderOf(group) === id).length;
-      // The map says which node shall lead; the node that leads may be another.
+      // The cluster map has the preferred leader, which can differ from the actual leader.
       const result =
         'nodes' in placement
           ? { nodes: placement.nodes.map((row) => ({ ...row, leads: leads(row.id) })) }
@@ -346,7 +346,7 @@ export const CLUSTER_COMMANDS = {
       if (row === undefined) throw new ConcordError('INVALID', `session ${id} does not exist`);
       if (action === undefined) return { ...listed, result: row };
       const cluster = await call.cluster();
-      // The answer is the session as it was before it was ended.
+      // The result shows the session as it was before it was killed.
       return outcomeOf(await cluster.command('session.close', [id], call.callOptions(call.node)), row);
     },
   }),
@@ -357,7 +357,6 @@ function getStatusNotes(status: ClusterStatus): Pick<CommandOutcome, 'notes'> {
   return notes.length === 0 ? {} : { notes };
 }
 
-/** A group whose leadership was handed over. */
 interface TransferResult {
   readonly group: string;
   readonly from: string;
@@ -365,7 +364,7 @@ interface TransferResult {
   readonly term: number;
 }
 
-/** Hands over one group, or with `all` every group in which the node `to` has a vote. */
+/** Makes node `to` the leader of one Raft group or, with `all`, of every group in which it is a voter. */
 async function transfer(
   to: string,
   { group: groupName, all }: { readonly group?: string; readonly all?: true },
@@ -392,7 +391,6 @@ async function transfer(
   return { result: results };
 }
 
-/** What `status` answers. */
 interface StatusCommandResult extends StatusSummaryInput {
   readonly cluster: string;
   readonly quorum: { readonly up: number; readonly needed: number; readonly of: number };

@@ -1,4 +1,4 @@
-/** The words that break nodes and links on order, and mend them. */
+/** CLI commands that inject and remove faults in nodes and network links. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { formatList } from '../names.js';
@@ -46,7 +46,7 @@ export const FAULT_COMMANDS = {
         node,
         argument: { peers, way },
       });
-      // Both sides get the order, so that each of them shows its fault.
+      // Both sides get the request, so that the nodes on each side report the fault.
       return injectFault('partition', [...left, ...right], call, [
         ...left.map((node) => toRequest(node, right, oneWay ? 'out' : 'both')),
         ...right.map((node) => toRequest(node, left, oneWay ? 'in' : 'both')),
@@ -182,20 +182,17 @@ export const FAULT_COMMANDS = {
   }),
 } as const;
 
-/** A row of `faults`. */
 interface FaultRow extends Omit<Fault, 'operation'> {
   readonly node: string;
-  /** Present in all rows if one of the faults is a `throw`. */
+  /** If any listed fault is a `throw`, every row has this field. */
   readonly operation?: string | null;
 }
 
-/** An order to one node. */
 interface FaultRequest {
   readonly node: string;
   readonly argument: Readonly<Record<string, unknown>>;
 }
 
-/** What the words about faults answer: the faults that are in force. */
 interface ActiveFaults {
   readonly faults: readonly FaultRow[];
 }
@@ -210,7 +207,7 @@ function summarizeFaults({ faults }: ActiveFaults): string {
     : `${pluralize(faults.length, 'fault')} active: \`heal\` removes ${faults.length === 1 ? 'it' : 'them'}`;
 }
 
-/** Ends faults, and answers with those that are left. A node that is down has none; a node that is there and does not answer keeps its faults. */
+/** Returns the remaining faults. A node that is down has none, but an unresponsive node keeps its faults. */
 async function heal(node: string | undefined, call: CommandCall): Promise<CommandOutcome<ActiveFaults>> {
   const status = await fetchClusterStatus(call);
   if (node !== undefined) requireNode(node, status.members);
@@ -232,7 +229,6 @@ async function heal(node: string | undefined, call: CommandCall): Promise<Comman
   );
 }
 
-/** The members that are paused or connected, and do not answer. */
 async function findUnresponsive(status: ClusterStatus, call: CommandCall): Promise<string[]> {
   const { members } = await call.cluster();
   const connected = new Set(members.filter((member) => member.connected).map(({ id }) => id));
@@ -241,7 +237,6 @@ async function findUnresponsive(status: ClusterStatus, call: CommandCall): Promi
     .map(({ id }) => id);
 }
 
-/** Gives the orders once it is known that all nodes in `concerned` answer and take faults. */
 async function injectFault(
   command: string,
   targets: readonly string[],
@@ -254,7 +249,7 @@ async function injectFault(
   return { result: await sendFaultRequests(command, requests, status, call) };
 }
 
-/** Sends the orders, and answers with the faults that are in force on all nodes then. */
+/** Sends the fault requests and returns the faults that are then active on all nodes. */
 async function sendFaultRequests(
   command: string,
   requests: readonly FaultRequest[],
@@ -271,7 +266,7 @@ async function sendFaultRequests(
   return { faults: toFaultRows(status.members, (member) => faultsByNode.get(member.id) ?? activeFaultsOf(member)) };
 }
 
-/** The members that answered and take faults. @throws ConcordError FAULTS_OFF when no member takes any, or `node` answered and takes none */
+/** @throws ConcordError FAULTS_OFF if fault injection is disabled on all responding members, or on `node` */
 function getFaultableMembers(status: ClusterStatus, node?: string): readonly MemberStatus[] {
   const members = status.members.filter(({ state }) => state?.faults !== undefined);
   const target = status.members.find(({ id }) => id === node);
@@ -280,7 +275,6 @@ function getFaultableMembers(status: ClusterStatus, node?: string): readonly Mem
   return members;
 }
 
-/** @throws ConcordError UNREACHABLE, FAULTS_OFF */
 function requireFaultsEnabled(member: MemberStatus | undefined): void {
   if (member === undefined) throw new ConcordError('UNREACHABLE');
   const { id, condition, state } = member;

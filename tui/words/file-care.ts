@@ -1,4 +1,4 @@
-/** The words that check and repair files on the disks of nodes, and `rot`, which damages one to test them. */
+/** CLI commands that check and repair the files on nodes' disks, and `rot`, which corrupts a file to test them. */
 import { ConcordError } from '../../protocol/errors.js';
 import { compareNames, formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, requireNode } from '../session/call.js';
@@ -13,7 +13,6 @@ const FIELDS_HELP =
 const FAILURE_CONDITION = 'a chunk is still missing or corrupt, or a node could not be reached';
 const RESULT_SHAPE = '[{node, checked, bad, repaired, bytes}]';
 
-/** What a node has found so far. */
 interface FileCheckProgress {
   readonly checked: number;
   readonly bad: number;
@@ -92,7 +91,6 @@ export const FILE_REPAIR_COMMANDS = {
   }),
 } as const;
 
-/** Has all nodes, or the one that the command names, check their files, and waits until they are through. */
 async function runFileCheck(command: string, argument: object, call: CommandCall): Promise<CommandOutcome<object[]>> {
   const cluster = await call.cluster();
   const nodes =
@@ -103,7 +101,8 @@ async function runFileCheck(command: string, argument: object, call: CommandCall
       [...progressByNode.values()].reduce((total, progress) => total + select(progress), 0);
     call.updateMeter(`${sum(({ checked }) => checked)} chunks, ${formatSize(sum(({ bytes }) => bytes))}`);
   };
-  // The keeper knows which local nodes are stopped. Any other node is asked even when it is not connected: the command may be faster than the connection.
+  // Skip only local nodes that the supervisor knows are stopped. Any other node is queried even if it is not connected,
+  // because its connection may still be opening.
   const localNodes = (await call.supervisor())?.nodes ?? [];
   const stopped = new Set(localNodes.filter(isStoppedOrPaused).map(({ id }) => id));
   try {
@@ -117,7 +116,7 @@ async function runFileCheck(command: string, argument: object, call: CommandCall
             reportProgress();
           } while (progressByNode.get(node)?.done !== true);
         } catch (error) {
-          // What the other nodes find counts all the same.
+          // If one node becomes unreachable, still report the results of the other nodes.
           if (call.namedNode !== undefined || !isNodeUnreachable(error)) throw error;
           progressByNode.delete(node);
         }
@@ -127,7 +126,7 @@ async function runFileCheck(command: string, argument: object, call: CommandCall
     call.updateMeter('');
   }
   const rows = nodes.map((node) => {
-    // null: the node could not be asked.
+    // Null counts mean that the node could not be reached.
     const { checked = null, bad = null, repaired = null, bytes = null } = progressByNode.get(node) ?? {};
     return { node, checked, bad, repaired, bytes };
   });
@@ -143,7 +142,6 @@ async function runFileCheck(command: string, argument: object, call: CommandCall
   };
 }
 
-/** True for an error that means that the node went away before it was through. */
 function isNodeUnreachable(error: unknown): boolean {
   return error instanceof ConcordError && ['UNREACHABLE', 'STOPPING', 'TIMEOUT', 'DEADLINE'].includes(error.code);
 }

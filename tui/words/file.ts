@@ -1,10 +1,10 @@
-/** Files as values. */
+/** Reads a local file for use as a message body. */
 import { open } from 'node:fs/promises';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 
-/** The bytes of a file, reading no more than can be sent. @throws ConcordError INVALID, TOO_BIG */
+/** Reads at most one byte more than the message body limit. @throws ConcordError INVALID, TOO_BIG */
 export async function readBodyFile(path: string): Promise<Buffer> {
   const buffer = Buffer.alloc(LIMITS.body_bytes_max + 1);
   let length = 0;

@@ -1,4 +1,4 @@
-/** The words about files: any node takes one, and every node gives it back. */
+/** CLI commands for replicated files, which can be uploaded to and downloaded from any node. */
 import { existsSync } from 'node:fs';
 import { extname } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -20,10 +20,8 @@ import { resolveDestination, saveToDestination } from './local-file.js';
 import { ProgressMeter } from './meter.js';
 import { defineCommand } from './row.js';
 
-/** Names for the standard output of this process. */
 const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1']);
 
-/** Most bytes of a file that an answer shows. */
 const INLINE_BYTES_MAX = 1_000_000;
 
 const path = {
@@ -93,7 +91,7 @@ export const FILE_COMMANDS = {
         ...copiesOption(flags.w),
         ...(ifVersion === undefined ? {} : { ifVersion }),
         ...(flags['content-type'] === undefined ? {} : { contentType: flags['content-type'] }),
-        // The library says what is wrong with it.
+        // The client library validates the metadata.
         ...(flags.metadata === undefined ? {} : { metadata: flags.metadata as Record<string, string> }),
       };
       const answer = await upload(local, call, async (source, transferOptions) =>
@@ -196,7 +194,7 @@ export const FILE_COMMANDS = {
       });
       return toOutcome(entry);
     },
-    // `stat` has the hash.
+    // Omit the hash on the screen; `stat` shows it.
     screenResult: (rows) => rows.map(({ sha256: _, ...row }) => row),
   }),
   stat: defineCommand({
@@ -314,7 +312,6 @@ function describeStoredFile({
   return missing.length === 0 ? summary : `${summary}; not yet on ${formatList(missing)}`;
 }
 
-/** Stores a file of this machine, or the bytes of standard input. */
 async function upload(
   local: string,
   call: CommandCall,
@@ -326,10 +323,10 @@ async function upload(
   );
 }
 
-/** A warning when an empty file has replaced one with content, as after `false | concord put - backup.sql`; else null. */
+/** Returns a warning if an empty file has replaced a non-empty one, as after `false | concord put - f`, or null. */
 async function warnIfEmptied({ path, version, size: bytes }: StoredFile, call: CommandCall): Promise<string | null> {
   if (bytes > 0) return null;
-  // The file is stored already: an error of this question must not make the command fail.
+  // The file is already stored, so an error in listing its versions must not fail the command.
   const versions = await (await call.cluster()).files.versions(path, call.callOptions(call.node)).catch(() => []);
   const previous = versions.find((stored) => stored.version < version && (stored.size > 0 || stored.sha256 === null));
   if (previous === undefined || previous.sha256 === null) return null;
@@ -338,7 +335,6 @@ async function warnIfEmptied({ path, version, size: bytes }: StoredFile, call: C
   return `${summary}: \`revert ${name} ${previous.version}\` restores it`;
 }
 
-/** @throws ConcordError USAGE */
 function takeStdin(call: CommandCall): Readable {
   const input = call.takeInput();
   if (input !== null) return input;
@@ -348,16 +344,15 @@ function takeStdin(call: CommandCall): Readable {
   );
 }
 
-/** A file from the cluster. `to` is the local file that it was written to, `text` or `bytes` its content when the answer shows it. */
+/** `to` is the local file that was written. `text` or `bytes` has the content if the reply includes it. */
 interface DownloadResult extends Omit<StoredFile, 'on' | 'missing'> {
-  /** The node that gave it. */
+  /** The node that served the file. */
   readonly from: string | null;
   readonly to?: string;
   readonly text?: string;
   readonly bytes?: Buffer;
 }
 
-/** Gets a file to this machine. */
 async function download(
   path: string,
   local: string | undefined,
@@ -374,13 +369,13 @@ async function download(
   );
 }
 
-/** The content of a file for --raw; null when the command has written it elsewhere. */
+/** Returns the file content for `--raw`, or null if the command has already written it elsewhere. */
 function getRawContent(result: DownloadResult | null): unknown[] | null {
   const content = result?.text ?? result?.bytes;
   return content === undefined ? null : [content];
 }
 
-/** Writes a file to standard output. Where that takes only replies, the content is in the answer. */
+/** Writes a file to standard output. If that is reserved for replies, returns the content in the result. */
 async function printFile(
   path: string,
   version: number | undefined,
@@ -399,7 +394,6 @@ async function printFile(
   return toOutcome(entry);
 }
 
-/** @throws ConcordError TOO_BIG */
 async function readWithContent(stream: FileStream): Promise<DownloadResult> {
   const file = await stream.file;
   if (file.size > INLINE_BYTES_MAX) {
@@ -421,7 +415,6 @@ async function toDownloadResult(stream: FileStream): Promise<DownloadResult> {
   return { path, version, size, sha256, from: stream.node || null };
 }
 
-/** Tells people how far a transfer is while it runs. */
 async function withProgress<R>(
   call: CommandCall,
   run: (onProgress: (progress: FileProgress) => void) => ReturnType<typeof runWithReceipt<R>>,
@@ -432,7 +425,7 @@ async function withProgress<R>(
       const text = meter.update(performance.now(), progress);
       if (text !== null) call.updateMeter(text);
     });
-    // The time of the receipt is that of the last question only. Without it the reply has the time of the whole command.
+    // Drop `ms`, which covers only the last request, so that the reply shows the duration of the whole command.
     const { ms: _, ...rest } = toOutcome(entry);
     return rest;
   } finally {
@@ -468,13 +461,12 @@ function ifVersionOption(ifVersion: number | undefined): { ifVersion?: number } 
   return ifVersion === undefined ? {} : { ifVersion };
 }
 
-/** In Redis and etcdctl, `get` and `put` act on keys. If the file does not exist, the error names the key command. */
+/** In Redis and etcdctl, `get` reads a key, so the error for a missing file suggests the `read` command. */
 function withReadAdvice(error: unknown, path: string): unknown {
   if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') return error;
   return withAdvice(error, `\`get\` downloads a file; to get the value of a key, use \`read ${formatValue(path)}\``);
 }
 
-/** Adds advice to the error of `put <local> <path>` if `local` does not exist and has no file name extension. */
 function withWriteAdvice(error: unknown, local: string): unknown {
   if (!(error instanceof ConcordError) || error.code !== 'LOCAL_FILE') return error;
   if (local === '-' || extname(local) !== '' || existsSync(local)) return error;

@@ -1,4 +1,4 @@
-/** Commands for software faults: comparing replicas, and skipping an entry that stops them. */
+/** CLI commands for software bugs: comparing replicas, and skipping a log entry that stops them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
@@ -10,9 +10,8 @@ import { markPartial } from './partial.js';
 import { defineCommand } from './row.js';
 import { formatTable } from './table.js';
 
-/** Default time limit for the comparison of one Raft group, ms. A node hashes at most 16 MB/s. */
+/** Default timeout for comparing one Raft group. It is long because a node hashes at most 16 MB/s. */
 const COMPARE_TIMEOUT_MS = 600_000;
-/** Interval at which `skip` checks whether the replicas have resumed, ms. */
 const POLL_INTERVAL_MS = 100;
 
 export const INTEGRITY_COMMANDS = {
@@ -41,7 +40,7 @@ export const INTEGRITY_COMMANDS = {
       const unavailable: string[] = [];
       for (const item of groups) {
         try {
-          // After one group has used up the timeout, other elections have had their time too.
+          // Wait the full timeout for a leader only once: other groups' elections have had the same time.
           result.push(await compare(item, unavailable.length === 0 ? call.timeout_ms : 0, call));
         } catch (error) {
           if (!isUnavailable(error) || unavailable.push(item) === groups.length) throw error;
@@ -89,7 +88,6 @@ interface GroupComparison extends Pick<ComparisonResult, 'index' | 'compared' | 
   readonly differ: readonly string[];
 }
 
-/** `wait_ms`: how long to wait for a reachable leader. */
 async function compare(group: string, leaderWait_ms: number, call: CommandCall): Promise<GroupComparison> {
   const cluster = await call.cluster();
   const deadline = performance.now() + leaderWait_ms;
@@ -97,7 +95,7 @@ async function compare(group: string, leaderWait_ms: number, call: CommandCall):
     const leader = cluster.leaderOf(group);
     const options = call.callOptions(leader, call.explicit_timeout_ms === undefined ? COMPARE_TIMEOUT_MS : 0);
     try {
-      // Otherwise the request would wait for a leader during the whole time limit of the comparison.
+      // Fail early, because the request would otherwise wait for a leader for the whole comparison timeout.
       if (!cluster.members.some(({ id, connected }) => id === leader && connected))
         throw new ConcordError('NO_LEADER', `${group} has no reachable leader`, { details: { group } });
       const { value } = await cluster.admin('compare', { group }, options);
@@ -141,7 +139,7 @@ async function skip(
   force: boolean,
   call: CommandCall,
 ): Promise<CommandOutcome<SkipResult>> {
-  // Other commands accept a queue for its group, but a mistyped name must not select what is destroyed.
+  // Other commands accept a queue name for its shard, but here a typo must not select a group to lose data in.
   const { groups } = await call.groups();
   if (!groups.includes(group))
     throw new ConcordError('NO_SUCH_GROUP', `there is no Raft group ${group}: \`health\` names the stopped groups`, {

@@ -1,10 +1,9 @@
-/** The word about many keys of the cache: their names, in order. */
+/** The `keys` command, which lists keys in sorted order. */
 import { formatValue } from '../grammar/write.js';
 import { runWithReceipt } from '../session/call.js';
 import { PARTIAL_HELP, ShardListing } from './partial.js';
 import { defineCommand } from './row.js';
 
-/** How many keys are told without a number. */
 const LISTED_KEYS_DEFAULT = 100;
 
 export const KEY_COMMANDS = {
@@ -37,7 +36,7 @@ export const KEY_COMMANDS = {
         const options = { ...callOptions, ...listing.options, onUnavailable: listing.onUnavailable };
         const keys: string[] = [];
         const keyStream = cluster.cache().keys(prefix, after === undefined ? options : { ...options, after });
-        // One more tells whether there are more.
+        // Read one extra key to detect whether more keys exist.
         for await (const key of keyStream) if (keys.push(key) > n) break;
         return keys;
       });

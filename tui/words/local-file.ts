@@ -1,4 +1,4 @@
-/** A file of this machine that is written whole or not at all; or a pipe or a device, which takes what comes. */
+/** Writes a local file atomically, or streams to a pipe or device. */
 import { randomBytes } from 'node:crypto';
 import { constants, createWriteStream, open as openCallback, type Stats } from 'node:fs';
 import { type FileHandle, lstat, open, readlink, realpath, rename, rm, stat } from 'node:fs/promises';
@@ -13,25 +13,20 @@ import { describeSystemError } from '../../protocol/system-message.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 
-/** Where a file goes that is called `path` in the cluster. */
 export interface LocalDestination {
   readonly file: string;
-  /** What is there; undefined where nothing is. */
   readonly existing: Stats | undefined;
-  /** That is no file to be replaced but something that takes bytes: a pipe, a device, what a shell has opened. */
+  /** True for a pipe, a device or a descriptor opened by the shell, which is written to instead of replaced. */
   readonly isStream: boolean;
 }
 
-/** What a shell has opened for this process, as `5> all.log` and `>(gzip > a.gz)` do: its number. */
+/** Returns the number of the descriptor that `file` names, as opened by `5> all.log` or `>(gzip > a.gz)`. */
 function parseDescriptorPath(file: string | undefined): number | undefined {
   const [, digits] = /^\/dev\/fd\/(\d+)$/.exec(file === '/dev/stderr' ? '/dev/fd/2' : (file ?? '')) ?? [];
   return digits === undefined ? undefined : Number(digits);
 }
 
-/**
- * `local`: a name or a folder. Without it the file keeps the last part of its path and goes into the working folder, where it replaces nothing.
- * @throws ConcordError LOCAL_FILE
- */
+/** `local` can be a directory. Default: the base name of `path` in the working directory, which must be unused. */
 export async function resolveDestination(path: string, local: string | undefined): Promise<LocalDestination> {
   const name = basename(path);
   const existing = await statIfExists(local ?? name);
@@ -55,7 +50,7 @@ async function statIfExists(file: string): Promise<Stats | undefined> {
   }
 }
 
-/** The file that a link leads to, whether it is there or not: the link stays one. */
+/** Returns the final target of a symlink, even if it does not exist, so that writing does not replace the link. */
 async function followSymlinks(file: string): Promise<string> {
   const isLink = await lstat(file).then(
     (stats) => stats.isSymbolicLink(),
@@ -67,16 +62,13 @@ async function followSymlinks(file: string): Promise<string> {
 }
 
 interface SaveOptions {
-  /** Default: the mode of the file that is replaced, or else the mode that the umask gives. */
+  /** File permissions. Default: those of the replaced file, or else those that the umask gives. */
   readonly mode?: number;
   /** Runs when the data is complete. If it rejects, the destination is not replaced. */
   beforeRename?(): Promise<void>;
 }
 
-/**
- * Writes the stream that `read` opens, and returns it. A file is written under another name in the same folder, and renamed when all is on the disk.
- * @throws ConcordError LOCAL_FILE, CANCELLED, or what the stream fails with
- */
+/** A regular file is written under a temporary name, synced and then renamed. Returns the stream from `read`. */
 export async function saveToDestination<S extends Readable>(
   read: () => S,
   destination: LocalDestination,
@@ -110,7 +102,7 @@ export async function saveToDestination<S extends Readable>(
   }
 }
 
-/** A new file with the rights of the one that it will replace: nobody else reads in it meanwhile. */
+/** Creates a file with the permissions of the file that it will replace, so that partial data is not exposed. */
 async function createTempFile(
   tempFile: string,
   existing: Stats | undefined,
@@ -118,25 +110,23 @@ async function createTempFile(
 ): Promise<FileHandle> {
   if (existing === undefined) return open(tempFile, 'wx', mode);
   const handle = await open(tempFile, 'wx', 0o600);
-  // Only root may give a file away; anybody else owns it from now on.
+  // Only root can change a file's owner. For any other user, the new file belongs to that user.
   await handle.chown(existing.uid, existing.gid).catch(() => {});
   if (mode === undefined) await handle.chmod(existing.mode & 0o7777);
   return handle;
 }
 
-/** How often it is looked whether somebody reads from a pipe, ms. */
 const READER_POLL_INTERVAL_MS = 20;
 
-/** @throws ConcordError LOCAL_FILE, CANCELLED */
 async function openStream({ file, existing }: LocalDestination, signal: AbortSignal | undefined): Promise<Writable> {
   try {
     const fd = parseDescriptorPath(file);
     if (!existing?.isFIFO())
-      // Opened anew it would be written from its beginning, and the shell would go on where it was.
+      // Reuse the shell's descriptor, because a reopened file would not share its write offset with the shell.
       return fd === undefined
         ? (await open(file, 'a')).createWriteStream()
         : createWriteStream(file, { fd, autoClose: false });
-    // Opened as a file it would wait for its reader in one of the threads that Node has for files, and the program could not even end meanwhile.
+    // Poll, because a blocking open would wait for a reader in Node's thread pool and keep the process from exiting.
     for (;;) {
       const fd = await openFd(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(ignoreNoReader);
       if (fd !== undefined) return new Socket({ fd, readable: false, writable: true });
@@ -149,7 +139,6 @@ async function openStream({ file, existing }: LocalDestination, signal: AbortSig
   }
 }
 
-/** undefined when nobody reads from the pipe yet. */
 function ignoreNoReader(error: NodeJS.ErrnoException): undefined {
   if (error.code !== 'ENXIO') throw error;
 }

@@ -1,4 +1,4 @@
-/** The words about locks. */
+/** CLI commands for locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -30,7 +30,6 @@ const locks = {
   help: 'one or more lock names; all are acquired together, or none',
 } as const;
 
-/** The flags that `acquire` and `try` have in common. */
 const HOLD_FLAGS = [
   {
     name: 'mode',
@@ -105,7 +104,7 @@ export const LOCK_COMMANDS = {
       const { owner } = call.locks.owner(cluster);
       const hold = call.locks.latestHold(lock);
       if (hold === undefined || (token !== undefined && token !== hold.token)) {
-        // This terminal has no such hold: the cluster answers with the right error.
+        // This CLI session has no such hold. Send the release anyway, so that the cluster returns the error.
         const receipt = await cluster.command(
           'lock.release',
           [owner, lock, token ?? 0, 1],
@@ -177,7 +176,7 @@ export const LOCK_COMMANDS = {
     async run(_, call) {
       const cluster = await call.cluster();
       const { id } = cluster.session;
-      // A terminal without a session holds nothing, and the id 0 would ask for all locks.
+      // A client without a session holds no locks, and session ID 0 would list all locks.
       if (id === 0) return { result: [] };
       const { receipt, value } = await listLocks(cluster, '*', id, call.callOptions(call.node));
       return outcomeOf(receipt, value.map(toLockRow));
@@ -206,7 +205,7 @@ export const LOCK_COMMANDS = {
       });
       return outcomeOf(receipt, rows);
     },
-    // Names tell more than numbers.
+    // On the screen, show client names instead of session IDs.
     screenResult: (rows) => rows.map(({ sessions: _, ...row }) => row),
   }),
   lock: defineCommand({
@@ -330,7 +329,6 @@ export const LOCK_COMMANDS = {
   }),
 } as const;
 
-/** The values of HOLD_FLAGS. */
 interface HoldFlags {
   readonly mode?: readonly LockMode[];
   readonly hold?: number;
@@ -368,14 +366,12 @@ async function acquireLocks(
   });
 }
 
-/** A lock that this terminal holds. */
 type HeldLockRow = ReturnType<typeof toHeldLockRow>;
 
 function toHeldLockRow({ name, mode, token }: Lock, cluster: Cluster) {
   return { lock: name, mode, token, session: cluster.session.id };
 }
 
-/** The sentence for locks that were just granted. */
 function describeAcquired(
   held: HeldLockRow | HeldLockRow[],
   { arguments: { locks }, flags }: { arguments: { locks: readonly string[] }; flags: HoldFlags },

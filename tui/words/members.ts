@@ -7,7 +7,7 @@ import type { CommandCall } from '../session/call.js';
 import { AUTO } from '../session/view.js';
 import { awaitRemoval, readClusterMap, requireRemovable, withRemovalError } from './removal.js';
 
-/** Starts a node, and answers when it is a member. `wanted`: its name or its address; '' for the next free ones. */
+/** Starts a local node and waits until it is a member. `idOrAddress` is '' for the next free ID and port. */
 export async function addNode(idOrAddress: string, call: CommandCall) {
   const [supervisor, cluster] = [await call.supervisor(), await call.cluster()];
   const address = isAddress(idOrAddress) ? idOrAddress : '';
@@ -23,7 +23,7 @@ export async function addNode(idOrAddress: string, call: CommandCall) {
   return { result: { node, state: 'member', moved } };
 }
 
-/** Answers when the node has left and others have all of its data. `force`: remove it although it does not answer. */
+/** Waits until the node has left and other nodes have its data. `force` also removes an unresponsive node. */
 export async function removeNode(node: string, force: boolean, call: CommandCall) {
   const [supervisor, cluster] = [await call.supervisor(), await call.cluster()];
   const localNode = supervisor?.nodes.find(({ id }) => id === node);
@@ -38,18 +38,18 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
     await withRemovalError(node, cluster.command('member.leave', [node], call.callOptions(undefined)));
     moved = await awaitRemoval(node, moved, call);
   } else if (localNode === undefined) {
-    // There is no such member: the cluster answers with the right error.
+    // The node is not a member. Send the command anyway, so that the cluster returns the error.
     await cluster.command('member.leave', [node], call.callOptions(undefined));
   }
   if (supervisor !== null && localNode !== undefined) await call.abortable(supervisor.forget(node), false);
   if (call.view.use === node) call.view.select({ use: AUTO });
-  // Where nodes are known by a key, a removed one still has it.
+  // In a cluster with TLS, the removed node still has the private key that authenticates nodes.
   const keyWarning =
     call.secretTemplate === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };
   return { result: { node, state: 'removed', moved }, ...keyWarning };
 }
 
-/** The name with the number after the greatest that was ever used. */
+/** Returns `n<number>`, numbered one above the highest node ID that was ever used. */
 function nextNodeId(usedIds: ReadonlySet<string>): string {
   const numbers = [...usedIds].map((name) => Number(/^n(\d+)$/.exec(name)?.[1] ?? 0));
   return `n${Math.max(0, ...numbers) + 1}`;
@@ -64,7 +64,6 @@ function requireUnusedId(node: string, state: string | undefined): void {
   if (state !== undefined) throw new ConcordError('ALREADY', `${node} is already a member`, { details });
 }
 
-/** The error where no keeper can start a node. It has the command to type on the machine of the new node. */
 function manualJoinError(node: string, address: string, cluster: Cluster): ConcordError {
   const member = cluster.members.find(({ connected }) => connected)?.address ?? 'host:port';
   const command = `concord-node --id ${node} --listen ${address || 'host:port'} --data ${node} --join ${member}`;
@@ -74,10 +73,9 @@ function manualJoinError(node: string, address: string, cluster: Cluster): Conco
   );
 }
 
-/** Time for a node to show that it answers, ms. */
 const PROBE_TIMEOUT_MS = 2000;
 
-/** Refuses a node that does not answer: it cannot hand over its data, and only a person can know that it is lost for good. @throws ConcordError NOT_RUNNING */
+/** An unresponsive node cannot hand over its data, and only an operator can know that it is permanently lost. */
 async function requireResponsive(node: string, cluster: Cluster, call: CommandCall): Promise<void> {
   const options = call.callOptions(node);
   const timeout_ms = Math.min(PROBE_TIMEOUT_MS, options.timeout_ms ?? PROBE_TIMEOUT_MS);

@@ -1,4 +1,4 @@
-/** The work of the words about messages: take them, settle them, look at them. */
+/** Implements the CLI commands that consume, settle and inspect queue messages. */
 import { decodePlainBody } from '../../protocol/body-value.js';
 import { type AckResults, isLateAck, toAckError } from '../../protocol/client/queues/acks.js';
 import { fetchStacks, peekPage } from '../../protocol/client/queues/upkeep.js';
@@ -21,14 +21,13 @@ interface ConsumeFlags {
   readonly 'auto-ack'?: true;
 }
 
-/** Takes messages out of a queue, and waits for the first if `flags` say so. */
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
   const { n = 1, wait = 0, visibility = 0 } = flags;
   const cluster = await call.cluster();
   const consuming = flags['auto-ack']
     ? cluster.command('queue.consume', [n, wait, visibility, true], { ...call.callOptions(call.node, wait), queue })
     : captureReceipt(call.callOptions(call.node), (options) =>
-        // Through the library, which gives back unacknowledged messages when the terminal leaves.
+        // Consume through the client library, which requeues unacknowledged messages when the CLI exits.
         cluster.queue(queue).consume({ ...options, n, wait_ms: wait, visibility_ms: visibility }),
       ).then(({ receipt }) => receipt);
   const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, consuming);
@@ -43,7 +42,6 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
   return outcomeOf(receipt, rows);
 }
 
-/** Acknowledges messages, with one command for each queue. */
 export async function acknowledge(
   receipts: readonly DeliveryReceipt[],
   produce: MessageArgument | undefined,
@@ -76,7 +74,6 @@ export async function acknowledge(
   return lastReceipt === undefined ? { result: rows } : outcomeOf(lastReceipt, rows);
 }
 
-/** The error when only some messages were acknowledged: it says which. */
 function partialAckError(error: ConcordError, rows: readonly { readonly receipt: string }[]): ConcordError {
   const done = rows.map(({ receipt }) => receipt);
   const message = `${error.message}; these receipts were acknowledged: ${done.join(' ')}`;
@@ -87,7 +84,7 @@ function toFollowUpMessage({ queue, body }: MessageArgument): [string, Buffer, n
   return [queue, encode(body), 0, PRIORITY.normal];
 }
 
-/** Tells the cluster what became of one message. `shown` makes the rest of the row from what the cluster answers. */
+/** Nacks, extends or rejects one message. `toFields` converts the cluster's response to result fields. */
 export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'queue.reject', S extends object>(
   operation: N,
   delivery: DeliveryReceipt,
@@ -101,7 +98,6 @@ export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'q
   return outcomeOf(receipt, { id: delivery.id, ...toFields(receipt.value as ResultOf<N>) });
 }
 
-/** @throws ConcordError INVALID for a receipt of another cluster */
 function requireOwnReceipt(delivery: DeliveryReceipt, cluster: Cluster): void {
   const group = cluster.groupOf(delivery.queue);
   if (group === delivery.group) return;
@@ -112,7 +108,7 @@ function requireOwnReceipt(delivery: DeliveryReceipt, cluster: Cluster): void {
   );
 }
 
-/** The first `n` messages in that state, '' for any state. An answer has limited room, so large messages take several questions. */
+/** Returns the first `n` messages in `state` ('' for any). Large messages can take several requests. */
 export async function peekMessages(queue: string, state: string, n: number, call: CommandCall) {
   const cluster = await call.cluster();
   const rows: PeekedMessage[] = [];
@@ -135,7 +131,6 @@ export async function peekMessages(queue: string, state: string, n: number, call
   return receipt === undefined ? { result } : outcomeOf(receipt, result);
 }
 
-/** The first `n` dead messages, with the stacks of their last errors. */
 export async function peekDeadLetters(queue: string, n: number, call: CommandCall) {
   const response = await peekMessages(queue, 'dead', n, call);
   const cluster = await call.cluster();
@@ -148,7 +143,6 @@ export async function peekDeadLetters(queue: string, n: number, call: CommandCal
   return { ...response, result: deadLetters.map((letter, i) => ({ ...letter, stack: stacks[i] || null })) };
 }
 
-/** Changes messages of a queue, and answers how many. */
 export async function runBulkOperation(
   queue: string,
   call: CommandCall,

@@ -1,16 +1,14 @@
-/** How far bytes have come, in words: `128 MB of 1.2 GB  54 MB/s  20s left`. Pure. */
+/** Formats the progress of a transfer, as in `128 MB of 1.2 GB  54 MB/s  20s left`. Pure. */
 import type { FileProgress } from '../../protocol/client/types.js';
 import { formatDuration, formatSize } from '../spelling.js';
 
-/** Time between two texts, ms: more cannot be read. */
+/** Faster progress updates would be unreadable. */
 const UPDATE_INTERVAL_MS = 100;
-/** The rate is that of this time, ms. */
 const RATE_WINDOW_MS = 3000;
-/** Before that nobody can say how long it takes. */
+/** The remaining time is estimated only after the rate has been measured for this long. */
 const ESTIMATE_AFTER_MS = 1000;
 
 export class ProgressMeter {
-  /** The bytes transferred by each time, from the start of the window on. */
   #samples: { readonly at_ms: number; readonly bytes: number }[];
   #updatedAt_ms = 0;
 
@@ -18,7 +16,7 @@ export class ProgressMeter {
     this.#samples = [{ at_ms: now_ms, bytes: 0 }];
   }
 
-  /** The text for now; null when the last one was told a moment ago, unless this is the end. */
+  /** Returns the progress text, or null if the previous update was too recent and the transfer is not complete. */
   update(now_ms: number, { bytes, total }: FileProgress): string | null {
     if (now_ms - this.#updatedAt_ms < UPDATE_INTERVAL_MS && bytes !== total) return null;
     this.#updatedAt_ms = now_ms;

@@ -1,11 +1,10 @@
-/** Metrics for people: a row for each metric, a column for each node, and one for limits. Exact numbers are in the JSON. */
+/** Fetches metrics and formats them as a table with a column per node and one for limits. Values are rounded. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { METRIC_PREFIX, METRICS, type MetricPage, type MetricRow } from '../../protocol/metrics.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from '../session/call.js';
 import { NODE_RESPONSE_CODES, queryMembers } from '../session/survey.js';
 
-/** One value of a metric on one node. */
 export interface NodeMetricValue {
   readonly node: string;
   readonly name: string;
@@ -15,10 +14,10 @@ export interface NodeMetricValue {
 
 type MetricTableRow = Record<string, string | null>;
 
-/** The metrics of the catalogue, in the order of their rows. Others follow. */
+/** Registered metrics in display order. Unregistered metrics are listed after them. */
 const METRIC_ORDER = Object.keys(METRICS);
 
-/** A row for each metric, in the order of the catalogue. null: the node has no such value. */
+/** Returns one row per metric, in registry order. A cell is null if the node has no such value. */
 export function buildMetricTable(values: readonly NodeMetricValue[]): MetricTableRow[] {
   const nodes = [...new Set(values.map(({ node }) => node))];
   const hasLimits = values.some(({ name }) => name.endsWith('_limit'));
@@ -35,7 +34,7 @@ export function buildMetricTable(values: readonly NodeMetricValue[]): MetricTabl
   return [...rowsByMetric.values()].flatMap((rows) => [...rows.values()]);
 }
 
-/** A node can have the name of one of the other columns. */
+/** Prefixes a node ID that collides with the `metric` or `limit` column. */
 function columnNameOf(node: string): string {
   return node === 'metric' || node === 'limit' ? `node ${node}` : node;
 }
@@ -48,7 +47,7 @@ function createEmptyRow(metric: string, nodes: readonly string[], hasLimits: boo
   };
 }
 
-/** Takes a name apart: `concord_disk_sync_seconds_count` is the `_count` of `disk_sync_seconds`. */
+/** Splits a name such as `concord_disk_sync_seconds_count` into metric and suffix, and formats the value. */
 function parseMetric(name: string, value: number): { metric: string; suffix: string; text: string } {
   const unprefixed = name.startsWith(METRIC_PREFIX) ? name.slice(METRIC_PREFIX.length) : name;
   const [suffix = ''] = /_(?:sum|count|bucket|limit)$/.exec(unprefixed) ?? [];
@@ -61,13 +60,13 @@ function unitOf(metric: string): string {
   return Object.entries(METRICS).find(([name]) => name === metric)?.[1].unit ?? '';
 }
 
-/** The title of a row, without the prefix that all names have: `commands_total{operation=queue.enqueue,outcome=done}`. */
+/** Formats a metric name with its labels: `commands_total{operation=queue.enqueue,outcome=done}`. */
 function formatTitle(name: string, labels: Readonly<Record<string, string>>): string {
   const pairs = Object.entries(labels).map(([label, value]) => `${label}=${value}`);
   return pairs.length === 0 ? name : `${name}{${pairs.join(',')}}`;
 }
 
-/** A number with three digits and its unit. A number without a unit, such as an index, is written in full. */
+/** Rounds to three significant digits and adds the unit. A unitless value, such as a log index, is not rounded. */
 function formatMetricValue(value: number, unit: string): string {
   if (value === 0 || unit === '') return String(value);
   if (unit === 'seconds') return formatSeconds(value);
@@ -93,7 +92,6 @@ function roundToThreeDigits(value: number): number {
   return value < 1000 ? Number(value.toPrecision(3)) : Math.round(value);
 }
 
-/** A row for each value of all nodes, or of the node that the command names. */
 export async function fetchMetrics(pattern: string, call: CommandCall): Promise<CommandOutcome<NodeMetricValue[]>> {
   if (call.namedNode !== undefined) {
     const { receipt, rows } = await fetchNodeMetrics(await call.cluster(), pattern, call.callOptions(call.namedNode));
@@ -106,12 +104,11 @@ export async function fetchMetrics(pattern: string, call: CommandCall): Promise<
   return { result: responses.flatMap(({ id, response }) => toMetricValues(id, response)) };
 }
 
-/** All rows of one node, which come in pages. @throws ConcordError */
 async function fetchNodeMetrics(cluster: Cluster, pattern: string, options: CallOptions) {
   const rows: MetricRow[] = [];
   for (let from = 0; ; ) {
     const receipt = await cluster.admin('metrics', { pattern, from }, options);
-    // A node of an earlier version answers with all rows at once.
+    // A node of an earlier release returns all rows in one unpaged array.
     const page = Array.isArray(receipt.value) ? { rows: receipt.value, next: null } : (receipt.value as MetricPage);
     rows.push(...page.rows);
     if (page.next === null) return { receipt, rows };
@@ -120,7 +117,7 @@ async function fetchNodeMetrics(cluster: Cluster, pattern: string, options: Call
 }
 
 function toMetricValues(node: string, response: unknown): NodeMetricValue[] {
-  // A node that does not answer has one row, by which people see that it is missing.
+  // An unresponsive node gets the single row `concord_up 0`, so that its absence is visible.
   if (response instanceof ConcordError && !NODE_RESPONSE_CODES.has(response.code))
     return [{ node, name: `${METRIC_PREFIX}up`, labels: {}, value: 0 }];
   if (response instanceof ConcordError) throw response;

@@ -1,4 +1,4 @@
-/** Previews the next runs of a schedule. The schedule is already set, so a failure only leaves the preview empty. */
+/** Previews the next runs of a schedule. The schedule is already stored, so a failure only empties the preview. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import { TimeZone } from '../../protocol/cron/time-zone.js';
@@ -7,10 +7,10 @@ import type { ResultOf } from '../../protocol/operations.js';
 
 const PREVIEWED_RUNS = 3;
 const PAGE_SIZE = 1000;
-/** The end of the year 9999, ms since 1970. */
+/** The end of the year 9999, in ms since the Unix epoch. */
 const TIMESTAMP_MAX = 253_402_300_799_000;
 
-/** The next runs of a cron expression, in its time zone. Empty if only the cluster knows the zone. */
+/** Returns the next runs of a cron expression in its time zone, or none if this machine does not know the zone. */
 export function previewCronRuns(cron: string, timezone: string, now = Date.now()): string[] {
   const runs: string[] = [];
   try {
@@ -25,14 +25,14 @@ export function previewCronRuns(cron: string, timezone: string, now = Date.now()
   }
 }
 
-/** The next runs of an interval, in UTC. They are read from the cluster, because an unchanged schedule keeps its phase. */
+/** Returns the next runs in UTC. They are read from the cluster, because an unchanged schedule keeps its phase. */
 export async function previewIntervalRuns(
   cluster: Cluster,
   options: CallOptions & { readonly queue: string },
   name: string,
 ): Promise<string[]> {
   try {
-    // A name sorts after its prefixes, so most other schedules are skipped.
+    // Start the listing after a prefix of the name, which skips most other schedules.
     for (let after = [...name].slice(0, -1).join(''); ; ) {
       const rows = (await cluster.read('queue.schedules', [after, PAGE_SIZE], options))
         .value as ResultOf<'queue.schedules'>;
@@ -54,7 +54,7 @@ export async function previewIntervalRuns(
   }
 }
 
-/** ISO 8601 without fractions of a second, such as 2027-01-05T03:00:00+01:00. */
+/** Formats as ISO 8601 without fractional seconds, such as 2027-01-05T03:00:00+01:00. */
 function formatTime(instant: number, offset_ms: number): string {
   const local = new Date(instant + offset_ms).toISOString().slice(0, -'.000Z'.length);
   if (offset_ms === 0) return `${local}Z`;

@@ -1,4 +1,4 @@
-/** The words about the processes of local nodes. */
+/** CLI commands that control the processes of local nodes. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeAction } from '../cluster/types.js';
 import { withTimeout } from '../control-flow.js';
@@ -42,7 +42,6 @@ export const NODE_COMMANDS = {
   }),
 } as const;
 
-/** These words differ in their texts only. */
 function defineNodeCommand(
   verb: NodeAction,
   texts: Pick<CommandSpec, 'synonyms' | 'help' | 'details'> & {
@@ -62,7 +61,6 @@ function defineNodeCommand(
   });
 }
 
-/** The verbs of systemd for the same orders, on the machine of the node. */
 const SYSTEMCTL_VERBS: { readonly [V in NodeAction]: string } = {
   start: 'start',
   stop: 'stop',
@@ -72,7 +70,6 @@ const SYSTEMCTL_VERBS: { readonly [V in NodeAction]: string } = {
   resume: 'kill --signal=CONT',
 };
 
-/** The error for a node that was not started from here. */
 function remoteNodeError(verb: NodeAction, node: string): ConcordError {
   const command = `sudo systemctl ${SYSTEMCTL_VERBS[verb]} concord-node`;
   return new ConcordError(
@@ -81,10 +78,10 @@ function remoteNodeError(verb: NodeAction, node: string): ConcordError {
   );
 }
 
-/** Orders that take a node away. A new cluster needs all of its nodes until it has started for the first time. */
+/** These verbs first wait for a new cluster to bootstrap, because bootstrapping needs all of its nodes. */
 const DISRUPTIVE_VERBS: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
 
-/** Gives the order, and waits as long as the keeper does, or as --timeout says. */
+/** Sends the command to the supervisor and waits for it to finish. There is no timeout unless `--timeout` is set. */
 async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
   const supervisor = await call.supervisor();
   if (supervisor === null) throw remoteNodeError(verb, node);

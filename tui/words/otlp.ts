@@ -1,23 +1,20 @@
-/** A trace in the JSON form of OTLP, the protocol of OpenTelemetry: each node is a service, and the command is the parent of all that was done for it. */
+/** Converts a trace to OpenTelemetry (OTLP) JSON. Each node is a service, and the command is the root span. */
 import type { TraceReport } from '../../protocol/client/types.js';
 import { describeWait, TRACE_CLIENT } from '../../protocol/waits.js';
 
-/** Bytes of the ids that OTLP wants. */
 const TRACE_ID_BYTES = 16;
 const SPAN_ID_BYTES = 8;
 
-/** Kinds of spans there: what goes on inside of a program, and a request to another one. */
 const SPAN_KIND_INTERNAL = 1;
 const SPAN_KIND_CLIENT = 3;
 
 export interface OtlpEnvironment {
-  /** When the trace ended, ms since 1970. */
+  /** When the trace ended, in ms since the Unix epoch. */
   readonly ended_at: number;
-  /** So many random bytes in hex. */
   randomHex(bytes: number): string;
 }
 
-/** One document: a line of a file as collectors write and read them. */
+/** Returns one OTLP document, which forms one line in the file format of OpenTelemetry collectors. */
 export function toOtlp(command: string, { spans }: TraceReport, { ended_at, randomHex }: OtlpEnvironment): object {
   const traceId = randomHex(TRACE_ID_BYTES);
   const rootSpanId = randomHex(SPAN_ID_BYTES);

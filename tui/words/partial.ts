@@ -1,4 +1,4 @@
-/** Listings that span shards or nodes return the part that is available, and name the rest. */
+/** Partial results: a listing across shards or nodes returns the available data and names what is missing. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { compareNames, formatNames } from '../names.js';
@@ -8,10 +8,9 @@ import type { MemberResponse } from '../session/survey.js';
 /** Longer than an election, so that a listing during a failover is still complete. */
 const LEADERLESS_TIMEOUT_MS = 3000;
 
-/** Completes the sentence about the exit code in a command's help. */
+/** Completes the help sentence "the exit code is also 1 if ...". */
 export const PARTIAL_HELP = 'the result is partial; the JSON reply then has "unavailable": {groups, nodes}';
 
-/** Collects the shards that one listing could not read. */
 export class ShardListing {
   readonly options: CallOptions;
   readonly #cluster: Cluster;
@@ -31,7 +30,7 @@ export class ShardListing {
     this.#errors.set(shard, error);
   };
 
-  /** Marks the answer if it is partial. @throws ConcordError if no shard returned anything */
+  /** Marks the result as partial if a shard was unavailable. @throws ConcordError if every shard failed */
   finish<R>(answer: CommandOutcome<R[]>): CommandOutcome<R[]> {
     const [error] = this.#errors.values();
     if (error !== undefined && this.#errors.size === this.#shardCount && answer.result.length === 0)
@@ -39,7 +38,7 @@ export class ShardListing {
     return markPartial(answer, { groups: [...this.#errors.keys()].sort(compareNames), nodes: [] });
   }
 
-  /** A longer timeout does not help a read that waited for a leader. */
+  /** Turns DEADLINE into NO_LEADER if a shard has no leader, because a longer timeout would not help. */
   #refineError(error: ConcordError): ConcordError {
     const leaderless = [...this.#errors.keys()]
       .filter((shard) => this.#cluster.leaderOf(shard) === '')
@@ -49,7 +48,6 @@ export class ShardListing {
   }
 }
 
-/** Marks the answer as partial if one of the nodes that were asked did not return its part. */
 export function markFailedNodes<R>(answer: CommandOutcome<R>, responses: readonly MemberResponse[]): CommandOutcome<R> {
   const nodes = responses.filter((response) => response.response instanceof ConcordError).map(({ id }) => id);
   return markPartial(answer, { groups: [], nodes });

@@ -1,4 +1,4 @@
-/** Writes backups and recordings. Only their owner can read them, and they replace only a file of their own kind. */
+/** Writes backups and recordings with owner-only permissions, replacing only a file of the same kind. */
 import { open } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { constants, gunzipSync } from 'node:zlib';
@@ -9,7 +9,7 @@ import { type LocalDestination, saveToDestination } from './local-file.js';
 
 interface FileKind {
   readonly name: string;
-  /** True if a file that starts with `head` is of this kind. The file can be truncated or of any version. */
+  /** True if a file that starts with `header` is of this kind. The file can be truncated or of any version. */
   matches(header: Buffer): boolean;
 }
 
@@ -19,7 +19,7 @@ export const RECORDING_FILE: FileKind = {
   name: 'recording',
   matches(header) {
     try {
-      // The format is described in session/recording-file.ts.
+      // A recording is gzipped JSON whose first key is `recording`.
       return gunzipSync(header, { finishFlush: constants.Z_SYNC_FLUSH }).toString('latin1').startsWith('{"recording":');
     } catch {
       return false;
@@ -29,16 +29,15 @@ export const RECORDING_FILE: FileKind = {
 
 interface PrivateFileOptions {
   readonly kind: FileKind;
-  /** Replace a file of any kind. */
   readonly force: boolean;
-  /** The next step in the error for a file of another kind. Default: choose another name or pass --force. */
+  /** Next step in the error about a file of another kind. Default: choose another name or pass `--force`. */
   readonly advice?: string;
   readonly signal?: AbortSignal | undefined;
 }
 
 const HEADER_BYTES = 4096;
 
-/** Like `save`, with mode 0600. @throws ConcordError LOCAL_FILE, CANCELLED, or what the stream fails with */
+/** Writes the stream to a file with mode 0600. @throws ConcordError LOCAL_FILE, CANCELLED, or the stream's error */
 export async function savePrivateFile(
   read: () => Readable,
   destination: LocalDestination,
@@ -48,7 +47,7 @@ export async function savePrivateFile(
     if (!options.force && !destination.isStream) await checkReplaceable(destination.file, options);
   };
   await check();
-  // A backup can take hours, during which another file can get its name.
+  // Check again before the rename: a backup can take hours, during which another file can take its name.
   await saveToDestination(read, destination, options.signal, { mode: 0o600, beforeRename: check });
 }
 
@@ -57,7 +56,7 @@ async function checkReplaceable(file: string, options: PrivateFileOptions): Prom
   let problem = `is not a ${kind.name}`;
   try {
     const header = await readHeader(file);
-    // An empty file, as `mktemp` creates it, holds nothing that could be lost.
+    // An empty file, such as `mktemp` creates, is safe to replace.
     if (header.length === 0 || kind.matches(header)) return;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;

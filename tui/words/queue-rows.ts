@@ -1,4 +1,4 @@
-/** Queues as rows: what is in them, and their settings. */
+/** Lists and changes queues for the `queues` and `queue` commands, returning their counts and settings as rows. */
 
 import type { CallOptions, Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
@@ -23,10 +23,8 @@ import { deleteSchedules } from './schedules.js';
 
 type ListedQueue = ResultOf<'queue.list'>[number];
 
-/** How many rows a shard is asked for at a time. */
 const PAGE_SIZE = 1000;
 
-/** All queues whose names match the pattern, in all shards. */
 export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueRow[]>> {
   const cluster = await call.cluster();
   const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
@@ -54,7 +52,6 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
   }
 }
 
-/** A queue as `queues` shows it. */
 type QueueRow = ReturnType<typeof toQueueRow>;
 
 function toQueueRow(
@@ -72,7 +69,7 @@ function toQueueRow(
   };
 }
 
-/** The given settings under their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
+/** Converts settings to their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
 function settingsToJson(values: Partial<QueueSettingValues>, isNull: typeof isSettingDisabled): object {
   const json: Record<string, QueueSettingValue | null> = {};
   for (const [name, setting] of SETTING_ENTRIES) {
@@ -83,7 +80,6 @@ function settingsToJson(values: Partial<QueueSettingValues>, isNull: typeof isSe
   return json;
 }
 
-/** Carries out the action on a queue, and answers with the queue as it is then. */
 export async function changeQueue(
   queue: string,
   action: string | undefined,
@@ -109,13 +105,13 @@ export async function changeQueue(
       await handle.remove(parseMessageId(args), options);
       break;
     case 'delete': {
-      // Schedules go first, or they would refill the queue.
+      // Delete the schedules first, or they would refill the queue.
       const deletedSchedules = await deleteSchedules(handle, options);
       await handle.purge(options);
       await handle.purge({ ...options, state: 'taken' });
-      // A window of 0 makes the queue forget the dedup ids that it knows.
+      // Setting the deduplication window to 0 discards the queue's stored deduplication IDs.
       const current = await handle.settings({ dedup_window_ms: 0 }, options);
-      // Nodes of an earlier release reject a newer setting, even with its default value.
+      // Reset only changed settings: older nodes reject an unknown setting, even with its default value.
       const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
       await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
       const answer = await readQueueRow(queue, cluster, call.callOptions(call.node));
@@ -126,7 +122,7 @@ export async function changeQueue(
   return await readQueueRow(queue, cluster, call.callOptions(call.node));
 }
 
-/** A queue as it is now, with what the list of all queues leaves out. */
+/** Reads the current state of one queue, including the details that the queue listing omits. */
 async function readQueueRow(queue: string, cluster: Cluster, options: CallOptions): Promise<CommandOutcome<QueueRow>> {
   const handle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
@@ -144,7 +140,6 @@ function parseMessageId(args: readonly string[]): number {
   throw new ConcordError('USAGE', 'expected one message ID as listed by `peek`, as in `queue jobs remove 17`');
 }
 
-/** Reads settings such as `concurrency=3 visibility=2m`. @throws ConcordError USAGE */
 function parseSettings(args: readonly string[]): Partial<QueueSettings> {
   const settings: Record<string, QueueSettingValue> = {};
   for (const arg of args) {
@@ -171,7 +166,6 @@ function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSet
 const CLI_SETTINGS = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
 const SETTINGS_EXAMPLES = CLI_SETTINGS.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
 
-/** One line of help for each setting that `queue <name> set` accepts. */
 export const SETTINGS_HELP = CLI_SETTINGS.map(([name, setting]) => {
   const { example, help, off } = setting;
   const line = `\`${cliNameOf(name)}=${example}\`: ${help}`;

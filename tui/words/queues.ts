@@ -1,4 +1,4 @@
-/** The words about queues. */
+/** CLI commands for queues and their messages. */
 import { decodePlainBody } from '../../protocol/body-value.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -30,7 +30,6 @@ const receipt = {
 } as const;
 const file = { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' } as const;
 
-/** The states of a message. */
 const MESSAGE_STATES = {
   ready: { help: 'messages that are available for delivery', effect: 'reads' },
   delayed: { help: 'messages that wait for their delay or retry backoff to end', effect: 'reads' },
@@ -39,7 +38,6 @@ const MESSAGE_STATES = {
   dead: { help: 'messages in the dead-letter queue, which failed too often or were rejected', effect: 'reads' },
 } as const;
 
-/** How many messages `peek` and `dead` show without a number. */
 const PEEK_COUNT_DEFAULT = 20;
 
 export const QUEUE_COMMANDS = {
@@ -464,7 +462,7 @@ export const QUEUE_COMMANDS = {
     examples: ['queues', 'queues mail*'],
     format: 'rows',
     run: ({ arguments: { glob = '*' } }, call) => listQueues(glob, call),
-    // Left out is what `queue jobs` shows.
+    // Omit the settings on the screen; `queue <name>` shows them.
     screenResult: (rows) => rows.map(({ settings: _, ...row }) => row),
   }),
   queue: defineCommand({
@@ -525,12 +523,10 @@ export const QUEUE_COMMANDS = {
   }),
 } as const;
 
-/** The values in messages, in their order. */
 function getBodies(messages: readonly { readonly body: unknown }[]): unknown[] {
   return messages.map(({ body }) => body);
 }
 
-/** The body of a message. @throws ConcordError TOO_BIG */
 async function encodeBody(value: unknown, path: string | undefined): Promise<Buffer> {
   const body = encode(path === undefined ? value : await readBodyFile(path));
   if (body.length > LIMITS.body_bytes_max) throw bodyTooBigError(`this value has ${body.length} bytes`);

@@ -8,26 +8,24 @@ import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
 export interface RemovalObstacle {
   readonly code: 'LAST_MEMBER' | 'REMOVAL_BLOCKED';
   readonly reason: string;
-  /** '' if the hint of the error code is the next step. */
+  /** Empty if the standard hint for `code` already gives the next step. */
   readonly nextStep: string;
-  /** The Raft groups that are affected. */
   readonly groups: readonly string[];
-  /** The node is down and waits only for other members that are down. Removing them as well ends the obstacle. */
+  /** True if the node is down and blocked only by other down members. Removing those too clears the obstacle. */
   readonly isMutual?: boolean;
 }
 
-/** The members that stay after a removal. */
 interface RemainingMembers {
   readonly all: readonly string[];
   readonly up: readonly string[];
-  /** Up, with disk space for more data. */
+  /** Members that are up and have free disk space. */
   readonly writable: readonly string[];
 }
 
-/** `c` shrinks to this many voters if it has to. */
+/** The coordination group can shrink to this number of voters if necessary. */
 const COORDINATION_VOTERS_MIN = 3;
 
-/** `isKilled`: the command kills the node's process first. Returns null if the Raft groups can do without the node. */
+/** Returns null if all Raft groups can spare the node. `isKilled`: the command kills the node's process first. */
 export function findGroupObstacle(status: ClusterStatus, node: string, isKilled: boolean): RemovalObstacle | null {
   const remaining = getRemainingMembers(status, node);
   if (remaining.all.length === 0)
@@ -35,7 +33,7 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
   const rows = groupRows(status, status.groups);
   const up = status.members.filter(isUp).map(({ id }) => id);
   const down = status.members.filter((member) => !isUp(member)).map(({ id }) => id);
-  // The voters of a group are unknown if all of them are among the nodes that did not answer. There can be just one.
+  // A Raft group's voters are unknown if none of them responded. Note that a group can have just one voter.
   const unchecked = findGroups(rows, (voters) => voters.length === 0);
   const unreachable = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
   const lost = findGroups(rows, (voters) =>
@@ -77,12 +75,12 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
 
 function canMoveGroup({ group, replicas: voters }: GroupRow, { all, up, writable }: RemainingMembers): boolean {
   const size = Math.min(group === COORDINATION_GROUP ? COORDINATION_VOTERS_MIN : voters.length, all.length);
-  // A voter can stay while it is down, but a new voter must catch up first.
+  // An existing voter can remain while it is down, but a new voter must be able to catch up.
   const candidates = all.filter((id) => voters.includes(id) || writable.includes(id));
   return candidates.length >= size && up.length >= majorityOf(size);
 }
 
-/** False if enough of the remaining members can fetch any file, so that the files need not be listed. */
+/** False if enough remaining members can fetch any file, in which case the files need not be listed. */
 export function canFilesBlockRemoval(status: ClusterStatus, node: string): boolean {
   const remaining = getRemainingMembers(status, node);
   // The cluster does not wait for the files of a member that is down.
@@ -92,7 +90,7 @@ export function canFilesBlockRemoval(status: ClusterStatus, node: string): boole
   );
 }
 
-/** `on`: the members that have the file. Returns null if enough other members have the file or can fetch it. */
+/** Returns null if enough other members have the file or can fetch it. `on` lists its current holders. */
 export function findFileObstacle(
   status: ClusterStatus,
   node: string,

@@ -1,4 +1,4 @@
-/** The steps of `remove` that can fail: checking that a member can leave, marking it, and waiting until it has left. */
+/** The steps of `remove` that can fail: checking that a member can leave, marking it, and waiting for it to leave. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { listMembers } from '../../protocol/client/listings.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -16,32 +16,30 @@ import {
 } from './removal-obstacles.js';
 
 export interface RemovalTiming {
-  /** Interval between reads of the cluster map. */
   readonly mapPoll_ms: number;
-  /** Interval between surveys, which find obstacles and progress within a shard. */
   readonly statusPoll_ms: number;
-  /** Time without progress after which an obstacle ends the wait. It outlasts the restart of a node. */
+  /** Time without progress after which a known obstacle ends the wait. Longer than a node restart. */
   readonly blocked_ms: number;
-  /** Time without progress after which the wait ends although no obstacle is known. */
+  /** Time without progress after which the wait ends even if no obstacle is known. */
   readonly stalled_ms: number;
 }
 
 const DEFAULT_TIMING: RemovalTiming = { mapPoll_ms: 200, statusPoll_ms: 2000, blocked_ms: 10_000, stalled_ms: 60_000 };
 
-/** Changes nothing. @throws ConcordError if the removal could not finish */
+/** A read-only check. @throws ConcordError if removing the node could not finish */
 export async function requireRemovable(node: string, isForced: boolean, call: CommandCall): Promise<void> {
   const status = await fetchStatusOnce(call, isForced ? [node] : []).catch((error: unknown) => {
-    // The node that was skipped can be the only one that answers.
+    // Retry with all nodes, because the skipped node may be the only one that responds.
     if (!isForced || !(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
     return fetchStatusOnce(call);
   });
   const member = status.members.find(({ id }) => id === node);
-  // The caller handles a name that is not a member.
+  // The caller handles a node ID that is not a member.
   if (member === undefined || !isMember(status, node)) return;
   const isKilled = isForced && member.hasProcess === true;
   const obstacle =
     findGroupObstacle(status, node, isKilled) ?? (isKilled ? null : await findBlockingFile(status, node, call));
-  // If two lost members wait for each other, rejecting both removals would leave no way out.
+  // If two lost members block each other, rejecting both removals would make recovery impossible.
   if (obstacle === null || obstacle.isMutual) return;
   const { code, reason, nextStep, groups } = obstacle;
   const leaving = isLeaving(status, node);
@@ -61,7 +59,7 @@ function isMember({ members }: ClusterStatus, node: string): boolean {
   return members.some(({ state }) => state?.members.some(({ id }) => id === node));
 }
 
-/** Runs a step that needs `c` before the member is marked. @throws ConcordError that says whether it was marked */
+/** Awaits a step that needs the coordination group. Its error states whether the node was marked as leaving. */
 export async function withRemovalError<T>(node: string, step: Promise<T>): Promise<T> {
   try {
     return await step;
@@ -75,10 +73,7 @@ export async function withRemovalError<T>(node: string, step: Promise<T>): Promi
   }
 }
 
-/**
- * Waits until a leaving member is removed, for as long as data moves. `shards`: the number that it had. Returns the
- * number of shards that moved. @throws ConcordError TIMEOUT, CANCELLED
- */
+/** Waits while data keeps moving. Returns the number of moved shards. @throws ConcordError TIMEOUT, CANCELLED */
 export async function awaitRemoval(
   node: string,
   initialShards: number,
@@ -108,13 +103,13 @@ async function pollUntilRemoved(
   let observedAt = startedAt;
   let observed: RemovalProgress | null = null;
   for (;;) {
-    // While the leader of `c` leaves, the map can be unavailable for a moment.
+    // The cluster map can be briefly unavailable while the coordination group's leader leaves.
     const counts = await nullOnError(countShards(node, cluster, call));
     if (counts === 'removed') return total;
     if (counts !== null && counts.assigned !== remaining)
       [remaining, progressAt] = [counts.assigned, performance.now()];
     moving = counts?.moving ?? moving;
-    // A new node can have been assigned more shards before it was marked.
+    // A recently added node may have been assigned more shards before it was marked as leaving.
     total = Math.max(total, remaining);
     if (performance.now() - observedAt >= timing.statusPoll_ms) {
       const next: RemovalProgress | null = await nullOnError(observeRemoval(node, remaining === 0, call));
@@ -123,14 +118,14 @@ async function pollUntilRemoved(
         progressAt = observedAt;
       observed = next ?? observed;
     }
-    // The map assigns a shard to other nodes before its data moves.
+    // The cluster map reassigns a shard before its data has moved, so count moving shards as pending.
     const pending = Math.min(total, remaining + moving);
     const moved =
       pending > 0 ? `${total - pending} of ${total} shards have moved` : 'other nodes are copying its files';
     const progress = moved + describeDownNodes(cluster, node);
     call.reportProgress(`removing ${node}: ${progress}`);
 
-    // Progress is known only as of the last survey.
+    // Progress is known only as of the last cluster status check.
     const idle_ms = (observed === null ? performance.now() : observedAt) - progressAt;
     const obstacle = observed?.obstacle ?? null;
     if (obstacle !== null && idle_ms > timing.blocked_ms)
@@ -154,9 +149,8 @@ function stillLeavingError(node: string, reason: string, nextStep: string, code:
 }
 
 interface ShardCounts {
-  /** Shards that the map assigns to the leaving node. */
   readonly assigned: number;
-  /** Other shards whose move has not finished. */
+  /** Number of shards that are not assigned to the leaving node and are still moving. */
   readonly moving: number;
 }
 
@@ -169,9 +163,9 @@ async function countShards(node: string, cluster: Cluster, call: CommandCall): P
 
 interface RemovalProgress {
   readonly obstacle: RemovalObstacle | null;
-  /** A snapshot is being transferred. Nodes do not report how much of it has arrived. */
+  /** True while a snapshot is being transferred. Nodes do not report the progress of the transfer. */
   readonly isTransferring: boolean;
-  /** Changes when a new replica receives entries, a group changes its voters, or a node fetches file data. */
+  /** Changes when a new replica receives entries, a Raft group changes its voters, or a node fetches file data. */
   readonly fingerprint: string;
 }
 
@@ -182,7 +176,7 @@ async function observeRemoval(node: string, isWaitingForFiles: boolean, call: Co
   const positions = replicas.flatMap(({ state: { role, voters, aim, match } }) =>
     role === 'leader' ? [[voters, aim?.filter((id) => !voters.includes(id)).map((id) => match[id])]] : [],
   );
-  // Nodes also fetch the files that clients upload, which does not help a blocked removal.
+  // Ignore fetched bytes while the removal is blocked, because nodes also fetch the files that clients upload.
   const fetched = isWaitingForFiles && obstacle === null ? await readFetchedBytes(call) : [];
   const isTransferring = replicas.some(({ state }) => state.installing);
   return { obstacle, isTransferring, fingerprint: JSON.stringify([positions, fetched]) };
@@ -212,7 +206,6 @@ function describeDownNodes(cluster: Cluster, node: string): string {
   return down.length === 0 ? '' : `, and ${formatList(down)} ${down.length === 1 ? 'is' : 'are'} down`;
 }
 
-/** @throws ConcordError CANCELLED */
 async function nullOnError<T>(attempt: Promise<T>): Promise<T | null> {
   try {
     return await attempt;
@@ -222,7 +215,7 @@ async function nullOnError<T>(attempt: Promise<T>): Promise<T | null> {
   }
 }
 
-/** The state of every member by name, removed members included, and the placement of each shard. */
+/** Reads the state of every member, including removed members, and the placement of each shard. */
 export async function readClusterMap(cluster: Cluster, call: CommandCall) {
   const options = call.callOptions(undefined);
   const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);

@@ -1,4 +1,4 @@
-/** The command that shows and changes the replication factor. */
+/** The `replicas` command, which shows and changes the replication factor. */
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../protocol/replication.js';
 import { formatList } from '../names.js';
@@ -11,10 +11,10 @@ import { formatToleranceLines, type ZonedNode } from './tolerance-text.js';
 
 interface ReplicasResult {
   readonly replicas: number;
-  /** The factor before this command changed it; null if the command only shows it. */
+  /** The replication factor before the change, or null if the command only shows it. */
   readonly previous: number | null;
   readonly shards: number;
-  /** Shards that have the wanted number of replicas, spread over the zones, and are not moving. */
+  /** Number of shards that have their target replicas, are spread over the zones, and are not moving. */
   readonly placed: number;
   /** The members that are not leaving. */
   readonly nodes: readonly (ZonedNode & { readonly up: boolean })[];
@@ -68,7 +68,7 @@ export const REPLICAS_COMMANDS = {
   }),
 } as const;
 
-/** Returns the previous factor. */
+/** Returns the previous replication factor. */
 async function setReplicas(replicas: number, call: CommandCall): Promise<number> {
   const cluster = await call.cluster();
   try {
@@ -103,7 +103,7 @@ function formatReplicas({ replicas, previous, shards, placed, nodes, tolerance }
       : target < replicas
         ? '; shards get more replicas as nodes join'
         : '';
-  // While shards lose replicas, the present tolerance would promise what is about to end.
+  // Hide the failure tolerance while shards are losing replicas, because it is about to decrease.
   const isShrinking = 2 * tolerance.node_failures + 1 > target;
   return [
     `replication factor ${replicas}${change}`,

@@ -1,11 +1,11 @@
-/** The row of a word has everything about it: how it is typed, what it does, and how its answer is shown. */
+/** The definition of a CLI command: its syntax, its implementation and the display of its result. */
 import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import type { ArgumentSpec, CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../grammar/word.js';
 import type { CommandCall, CommandOutcome } from '../session/call.js';
 
 /**
- * How the result is shown as text: `value` as it is; `record` as one line of fields, or a table of several results; `rows` as a table; `text` by its key
- * `text`, if it has one. Any other form is made by a function, and `is` describes it in a few words.
+ * How a result is rendered as text: `value` unchanged; `record` as one line of fields, or a table for an array; `rows`
+ * as a table; `text` by its `text` field, if any. A custom format has a function and a short description.
  */
 export type ResultFormat<R = unknown> =
   | 'value'
@@ -14,45 +14,39 @@ export type ResultFormat<R = unknown> =
   | 'text'
   | { readonly description: string; text(result: R): string };
 
-/** A command of a word with these arguments and flags. */
 interface CommandInput<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[]> {
   readonly arguments: ParsedArguments<A>;
   readonly flags: ParsedFlags<F>;
 }
 
-/** A row. Its functions get the arguments and flags that it declares. `R` is the type of the result of `run`: functions that take a result stand below it. */
+/** `R` is the result type of `run`. For type inference, list the callbacks that take a result after `run`. */
 export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[], R = unknown>
   extends CommandSpec {
   readonly arguments: A;
   readonly flags: F;
   readonly format: ResultFormat<NoInfer<R>>;
-  /** As `Word` says, with the types of this row. */
   rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
   run(command: CommandInput<A, F>, call: CommandCall): Promise<CommandOutcome<R>>;
-  /** The sentence on the screen when the command went well. Commands to type stand in backquotes. '' when the result speaks for itself. */
+  /** The success message in the TUI, with suggested commands in backticks. Return '' to show only the result. */
   successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): string;
-  /** The sentence when nothing was found. */
   notFoundText?(command: CommandInput<A, F>): string;
-  /** The screen shows the rows of the result below the sentence. */
+  /** If true, the TUI shows the result's rows below the success message. */
   readonly showsRows?: true;
-  /** What the screen shows in place of the result. */
   screenResult?(result: NonNullable<R>): unknown;
-  /** The command may wait. When it is given up, what it was granted meanwhile is given back, so it has had no effect. */
+  /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */
   readonly canBlock?: true;
   /** True if the command writes a binary stream to standard output. Its reply then goes to standard error. */
   ownsOutput?(command: CommandInput<A, F>): boolean;
-  /** True when the command takes its result out of a queue, so that nobody else has it any more. */
+  /** True if the command removes its result from a queue, so that the reply is the only remaining copy. */
   isOnlyCopy?(flags: ParsedFlags<F>): boolean;
-  /** Receipts of the messages that this terminal has taken by the command, and has to settle. */
+  /** Returns the receipts of the messages that the command consumed and that this session must ack or nack. */
   consumedReceipts?(result: NoInfer<R>): readonly string[];
-  /** The messages that the command settles. */
   settledDeliveries?(command: CommandInput<A, F>): readonly DeliveryReceipt[];
 }
 
-/** The row of any word. */
 export type AnyCommandDefinition = CommandDefinition<readonly ArgumentSpec[], readonly FlagSpec[]>;
 
-/** Returns the row unchanged: this function only gives it its types. */
+/** Returns its argument unchanged. It exists only to infer the types of arguments, flags and result. */
 export function defineCommand<const A extends readonly ArgumentSpec[], const F extends readonly FlagSpec[], R>(
   definition: CommandDefinition<A, F, R>,
 ): CommandDefinition<A, F> {

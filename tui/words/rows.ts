@@ -1,4 +1,4 @@
-/** All words, in the order of `help`. */
+/** The table of all CLI commands. */
 import { BACKUP_COMMANDS } from './backup.js';
 import { CACHE_COMMANDS } from './cache.js';
 import { CLUSTER_COMMANDS } from './cluster.js';

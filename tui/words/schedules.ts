@@ -1,4 +1,4 @@
-/** The words about schedules: what a queue is given at certain times, whether a program runs or not. */
+/** CLI commands for schedules, which add messages to a queue at set times, even if no client is connected. */
 
 import type { CallOptions, Queue, Schedule } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -99,7 +99,7 @@ export const SCHEDULE_COMMANDS = {
       const { toOutcome } = await runWithReceipt(call, (options) =>
         cluster.queue(queue).schedule(schedule, value, { ...options, ...timing }),
       );
-      // Loaded here, so that other commands do not load the cron parser.
+      // Imported lazily, so that other commands do not load the cron parser.
       const { previewCronRuns, previewIntervalRuns } = await import('./next-runs.js');
       const next =
         cron === undefined

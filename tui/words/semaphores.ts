@@ -1,4 +1,4 @@
-/** The word about semaphores. */
+/** The `sem` command, which shows, creates, acquires and releases semaphores. */
 import { type Receipt, WAIT_MS } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
@@ -78,7 +78,7 @@ function toLookupResult(receipt: Receipt, name: string) {
   if (semaphore === null)
     throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });
   const [limit, free, holders] = semaphore;
-  // After the limit was lowered more permits may be held than it allows; and the answer may not list all holders. So take the greater number.
+  // Take the higher count: holders can exceed a lowered limit, and the response may not list all holders.
   const listedPermits = holders.reduce((sum, [, , , permits]) => sum + permits, 0);
   return outcomeOf(receipt, { name, limit, free, held: Math.max(listedPermits, limit - free) });
 }

@@ -1,25 +1,22 @@
-/** The answer of `status` for people. Many groups are summed up, and only those with something unusual are listed. */
+/** Condenses the result of `status` for display. If there are many Raft groups, only unusual ones are listed. */
 import { isAddress, parseAddress } from '../../protocol/address.js';
 import { compareNames } from '../names.js';
 import type { GroupRow, NodeRow } from '../session/survey-rows.js';
 
-/** Up to this many groups are all listed. */
 const LISTED_GROUPS_MAX = 6;
 
-/** The part of a row of `groups` that this page reads. */
 type GroupSummaryRow = Pick<GroupRow, 'leader' | 'doing'>;
 
-/** The part of the answer of `status` that this page reads. */
 export interface StatusSummaryInput {
   readonly groups: readonly GroupSummaryRow[];
   readonly nodes?: readonly Pick<NodeRow, 'id' | 'address'>[];
 }
 
-/** The answer for people: with many groups `groups` is a summary, and `odd` has the rows of unusual ones. */
+/** With many Raft groups, `groups` is a summary string and `odd` lists those that are leaderless or changing. */
 export type StatusSummary<S> = Omit<S, 'groups'> & {
   readonly groups: string | readonly GroupSummaryRow[];
   readonly odd?: readonly GroupSummaryRow[];
-  /** Which nodes are on which machine, where there are several machines: `10.0.0.11 n1, 10.0.0.12 n2 n4`. */
+  /** The nodes on each machine, if there are several machines: `10.0.0.11 n1, 10.0.0.12 n2 n4`. */
   readonly machines?: string;
 };
 
@@ -28,7 +25,7 @@ export function summarizeStatus<S extends StatusSummaryInput>(result: S): Status
   return { ...summarizeGroups(result), ...(machines === '' ? {} : { machines }) };
 }
 
-/** What one machine takes along when it fails stands together. '' where there is only one. */
+/** Lists the nodes by host, to show which ones fail together. Returns '' if there is only one host. */
 function formatMachines(nodes: readonly Pick<NodeRow, 'id' | 'address'>[]): string {
   const machines = new Map<string, string[]>();
   for (const { id, address } of nodes) {
@@ -55,7 +52,6 @@ function summarizeGroups<S extends StatusSummaryInput>(result: S): StatusSummary
   };
 }
 
-/** Leaves out the column `zone` if no node has one. */
 export function omitEmptyZones<R extends { readonly zone: string | null }>(
   rows: readonly R[],
 ): readonly Omit<R, 'zone'>[] {

@@ -1,12 +1,12 @@
-/** Rows as an aligned table, or as single lines. */
+/** Formats rows as an aligned table or as single lines. */
 import { escapeHidden, formatValue } from '../grammar/write.js';
 import { isEmptyValue, truncate } from '../spelling.js';
 import { displayWidth, fitToWidth } from '../terminal/cells.js';
 
-/** Longest cell that is never cut, in letters. */
+/** Longer cells are not aligned, and are truncated on a terminal. In characters. */
 export const CELL_LENGTH_MAX = 100;
 
-/** Columns that hold milliseconds. */
+/** Columns whose values are durations in milliseconds. */
 const DURATION_COLUMNS: ReadonlySet<string> = new Set([
   'since',
   'ttl',
@@ -18,10 +18,9 @@ const DURATION_COLUMNS: ReadonlySet<string> = new Set([
   'every',
 ]);
 
-/** A row of a table: its keys are the columns. */
 export type TableRow = object;
 
-/** A table with a head. Its columns are the keys of the first row. '' when there are no rows. Cells of more than `most` letters are cut. */
+/** The keys of the first row form the header. Returns '' for no rows. Truncates cells longer than `cell_max`. */
 export function formatTable(rows: readonly TableRow[], cell_max = Number.POSITIVE_INFINITY): string {
   const columns = Object.keys(rows[0] ?? {});
   const values = rows.map((row) => new Map<string, unknown>(Object.entries(row)));
@@ -43,7 +42,7 @@ export function formatTable(rows: readonly TableRow[], cell_max = Number.POSITIV
     .join('\n');
 }
 
-/** The width that a column needs for this cell. A long cell does not count: it would fill all other cells of its column with spaces. */
+/** A long cell counts as width 0, because it would otherwise pad every other cell in its column. */
 function requiredWidth(text: string): number {
   return isLongCell(text) ? 0 : displayWidth(text);
 }
@@ -52,19 +51,17 @@ function isLongCell(text: string): boolean {
   return text.length > CELL_LENGTH_MAX;
 }
 
-/** The table of these rows, or `(none)`. */
 export function formatTableOrNone(rows: readonly TableRow[], cell_max?: number): string {
   return rows.length === 0 ? '(none)' : formatTable(rows, cell_max);
 }
 
-/** One row on one line: `queue default  id 12`. */
+/** Formats one row on one line: `queue default  id 12`. */
 export function formatRecord(row: TableRow, cell_max = Number.POSITIVE_INFINITY): string {
   return Object.entries(row)
     .map(([column, value]) => `${column} ${truncate(formatCell(column, value), cell_max)}`)
     .join('  ');
 }
 
-/** A value as the text of a cell; `-` for a void one. */
 function formatCell(column: string, value: unknown): string {
   if (isEmptyValue(value)) return '-';
   if (typeof value === 'number' && DURATION_COLUMNS.has(column)) return formatRoundedDuration(value);
@@ -73,7 +70,6 @@ function formatCell(column: string, value: unknown): string {
   return formatValue(value);
 }
 
-/** A duration as people type it, rounded to one unit: 350ms, 4s, 12m, 3h. */
 function formatRoundedDuration(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)}ms`;
   if (ms < 120_000) return `${Math.round(ms / 1000)}s`;

@@ -1,4 +1,4 @@
-/** The words about the terminal itself. */
+/** CLI commands that control the interactive session itself: `use`, `focus`, `save`, `help` and `exit`. */
 import { Readable } from 'node:stream';
 import { requireNode, resolveGroup, resolveGroupOrFocus } from '../session/call.js';
 import { AUTO } from '../session/view.js';
@@ -113,7 +113,7 @@ export const INTERACTIVE_COMMANDS = {
       'Exit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
     examples: ['exit', '-1'],
     format: { description: 'nothing', text: () => '' },
-    // The readers of lines know this word, and leave by themselves.
+    // `exit` does nothing here, because the TUI and line mode handle it in their input loops.
     run: async () => ({ result: null }),
   }),
 } as const;

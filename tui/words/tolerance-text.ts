@@ -1,4 +1,4 @@
-/** States in words which failures the cluster survives, and how to survive more. */
+/** Describes which failures the cluster survives, and how to make it survive more. */
 import { domainFailureTolerance, domainSizes, REPLICAS_MAX, spreadEvenly } from '../../protocol/replication.js';
 import { formatList, formatNames } from '../names.js';
 import type { FailureTolerance } from '../session/tolerance.js';
@@ -9,9 +9,8 @@ export interface ZonedNode {
   readonly zone: string | null;
 }
 
-/** One sentence per line. */
 export function formatToleranceLines(tolerance: FailureTolerance, nodes: readonly ZonedNode[]): string[] {
-  // During an outage, the tolerance with all nodes up would read as reassurance.
+  // During an outage, showing the tolerance with all nodes up would be misleading.
   if (tolerance.node_failures_left === null)
     return ['too many nodes are down now: some or all commands fail until they return'];
   return [
@@ -22,7 +21,6 @@ export function formatToleranceLines(tolerance: FailureTolerance, nodes: readonl
   ];
 }
 
-/** Empty while no failure has used up any tolerance. */
 function describeRemainingTolerance({
   node_failures,
   node_failures_left,

@@ -1,4 +1,4 @@
-/** The word that stands before another command, and tells where the time of that one went. */
+/** The `trace` command, which breaks down the latency of another command, and the `slowest` command. */
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { ConcordError } from '../../protocol/errors.js';
@@ -27,7 +27,7 @@ export const TRACE_COMMANDS = {
     examples: ['trace enqueue 5', 'trace read city @n2', 'trace acquire deploy --otlp deploy.json'],
     format: { description: "the traced command's output, followed by the trace", text: () => '' },
     async run({ arguments: { command }, flags: { otlp } }, call) {
-      // Opened first: where a trace cannot be written, the command must not have taken anything out of a queue.
+      // Open the file first, so that the command does not consume a message if its trace cannot be written.
       const file = otlp === undefined ? undefined : await openOtlpFile(otlp);
       try {
         call.trace = (await call.cluster()).trace();
@@ -87,7 +87,6 @@ export const TRACE_COMMANDS = {
   }),
 } as const;
 
-/** @throws ConcordError LOCAL_FILE */
 async function openOtlpFile(path: string): Promise<FileHandle> {
   try {
     return await open(path, 'w');
@@ -97,7 +96,7 @@ async function openOtlpFile(path: string): Promise<FileHandle> {
   }
 }
 
-/** Why the file does not take it, or ''. */
+/** Returns the error message if the write fails, or '' on success. */
 async function writeOtlpFile(file: FileHandle, document: object): Promise<string> {
   try {
     await file.writeFile(`${redactSecrets(JSON.stringify(document))}\n`);

@@ -1,4 +1,4 @@
-/** The words about users: programs and people that come from other machines, and what each of them may do. */
+/** CLI commands for users, their permissions and their login secrets. */
 
 import type { Receipt } from '../../protocol/client/index.js';
 import { listUsers } from '../../protocol/client/listings.js';
@@ -18,7 +18,6 @@ import {
 } from '../session/roots.js';
 import { defineCommand } from './row.js';
 
-/** Both secrets stay. */
 const SECRETS_MAX = USER_SERVICE.limits.secrets_max.value;
 
 export const USER_COMMANDS = {
@@ -111,7 +110,7 @@ export const USER_COMMANDS = {
       description: "the user's permissions, and the new secret if one was issued",
       text: (result: UserResult) => formatUser(result),
     },
-    // A line of its own, so that it is not cut.
+    // Put the secret on its own line, so that the screen does not truncate it.
     screenResult: (result: UserResult) => ({ text: formatUser(result, '\n') }),
     run: ({ arguments: { name, action, what = [] }, flags: { authority } }, call) =>
       changeUser(name, action, what, authority, call),
@@ -129,11 +128,10 @@ interface UserRow {
 interface UserResult {
   readonly user: string;
   readonly may: string;
-  /** How many there are now. */
   readonly secrets: number;
-  /** The secret that was just drawn. A user who is created during a change of CA gets two, on separate lines. */
+  /** The newly generated secret. A user created during a CA rotation gets two, on separate lines. */
   readonly secret: string | null;
-  /** The authority of the new secret if it is not the only one that the nodes trust, else null. */
+  /** The CA of the new secret, or null if the nodes trust only one CA. */
   readonly authority: string | null;
 }
 
@@ -166,7 +164,7 @@ async function changeUser(
     const targetCa = authority === undefined ? (next ?? current) : findAuthority(caStatus, authority);
     const generate = (id: string) =>
       generateSecret(name, { tls_name: secretTemplate.tls_name, authorityId: Buffer.from(id, 'hex') });
-    // A new user must be able to connect both before and after the change.
+    // A new user must be able to connect both before and after the CA rotation.
     const currentCaSecrets = isNewUser && targetCa !== current ? [generate(current)] : [];
     for (const oldSecret of currentCaSecrets) await addSecret(cluster, oldSecret, false, options);
     const secret = generate(targetCa);
@@ -203,7 +201,7 @@ function explainUnknownPermission(error: unknown, permissions: readonly Permissi
   return new ConcordError('UNKNOWN_COMMAND', 'the `backup` permission needs release 0.3.0 on all nodes: upgrade them');
 }
 
-/** @throws ConcordError INVALID if a node accepts only the secret that `forget` would end */
+/** @throws ConcordError INVALID if a node accepts only the secret that `forget` would revoke */
 function preventLockout(name: string, { users, nodes }: AuthorityStatus): void {
   const [newer, older] = new Map(users).get(name) ?? [];
   if (newer == null || older === undefined) return;

@@ -1,23 +1,22 @@
-/** Draws who waits for whom: below each owner of a lock, one step further in, stand the owners that wait for it. */
+/** Draws the wait-for graph of locks as a tree, with each waiter indented below the owner that blocks it. */
 import { escapeHidden } from '../grammar/write.js';
 
-/** An owner on one side of a wait. `mode` is that in which it holds the lock or asks for it; null: it holds nothing, and only stands earlier in line. */
+/** A lock owner with the mode that it holds or requests. A null `mode` means it is only earlier in the queue. */
 export interface WaitParty {
   readonly session: number;
-  /** The name of its client; null when the session has ended meanwhile. */
+  /** The client's name, or null if its session has already ended. */
   readonly client: string | null;
   readonly owner: number;
   readonly mode: string | null;
 }
 
-/** `waiter` waits for `holder` because of a lock. */
 export interface WaitEdge {
   readonly waiter: WaitParty;
   readonly holder: WaitParty;
   readonly lock: string;
 }
 
-/** A line for each owner that does not wait itself, and below it a line for each wait. What hangs on an owner is drawn only the first time. */
+/** Each owner that is not waiting is a root, with one line per waiter below it. A subtree is drawn only once. */
 export function drawWaitGraph(edges: readonly WaitEdge[]): string[] {
   if (edges.length === 0) return ['no lock has waiters'];
   const nameOf = createOwnerNamer(edges);
@@ -29,12 +28,11 @@ export function drawWaitGraph(edges: readonly WaitEdge[]): string[] {
   const drawing: GraphDrawing = { edgesByHolder, nameOf, drawn: new Set(), lines: [] };
   for (const owner of roots)
     drawSubtree(owner, `${owner}${describeHeldLocks(edgesByHolder.get(owner) ?? [])}`, 0, drawing);
-  // A circle has no end. The cluster leaves none, but an answer that was cut may look like one.
+  // A cycle has no root. The cluster prevents deadlocks, but a truncated response can look like a cycle.
   for (const owner of edgesByHolder.keys()) if (!drawing.drawn.has(owner)) drawSubtree(owner, owner, 0, drawing);
   return drawing.lines;
 }
 
-/** The locks that an owner holds and others wait for. */
 function describeHeldLocks(edges: readonly WaitEdge[]): string {
   const held = edges.filter(({ holder }) => holder.mode !== null);
   const locks = new Set(held.map(({ holder, lock }) => `${escapeHidden(lock)}${modeSuffix(holder.mode)}`));
@@ -42,7 +40,6 @@ function describeHeldLocks(edges: readonly WaitEdge[]): string {
 }
 
 interface GraphDrawing {
-  /** The edges that end at each owner. */
   readonly edgesByHolder: ReadonlyMap<string, readonly WaitEdge[]>;
   readonly nameOf: (party: WaitParty) => string;
   readonly drawn: Set<string>;
@@ -68,7 +65,7 @@ function drawSubtree(owner: string, text: string, depth: number, drawing: GraphD
   }
 }
 
-/** Names owners by their clients. An owner has its numbers too when its client has several owners in the drawing. */
+/** Names each owner after its client, adding `session/owner` if the client has several owners in the graph. */
 function createOwnerNamer(edges: readonly WaitEdge[]): (party: WaitParty) => string {
   const owners = new Map<string | null, Set<string>>();
   for (const { client, session, owner } of edges.flatMap(({ waiter, holder }) => [waiter, holder]))

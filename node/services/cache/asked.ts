@@ -1,4 +1,4 @@
-/** What a command wants with a line, and what other caches have to give back for it. */
+/** Decodes what a command needs from a cache line, and determines which caches must relinquish their copies. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { CACHE_SERVICE, HOLD_STATE, TAKE_MODE } from '../../../protocol/services/cache.js';
 import { readArgument } from '../values.js';
@@ -8,7 +8,7 @@ const LINE_WRITE = CACHE_SERVICE.operations['line.write'].number;
 const LINE_UPDATE = CACHE_SERVICE.operations['line.update'].number;
 const LINE_READ = CACHE_SERVICE.operations['line.read'].number;
 
-/** The argument of `line.write`. An `expire_ms` of null keeps the expiry of the key. */
+/** The argument of `line.write`. If `expire_ms` is null, the key keeps its expiry time. */
 export type KeyWrite = readonly [
   value: Buffer | null,
   expire_ms: number | null,
@@ -19,15 +19,14 @@ export function updateToWrite([value, version]: ArgumentOf<'line.update'>): KeyW
   return [value, null, ['version', version]];
 }
 
-/** What a command wants with a line. */
 export type LineRequest =
   | { readonly take: ArgumentOf<'line.take'> }
   | { readonly write: KeyWrite }
   | { readonly read: true }
-  /** No session asks: the value has expired, but copies that were told too long a time to live have to come back first. */
+  /** An internal request: the value has expired, but cached copies whose TTL runs late must be recalled first. */
   | { readonly expiry: true };
 
-/** Reads from a command what it wants with a line; undefined when the body does not fit the command. */
+/** Returns undefined if the body is not a valid argument for the operation. */
 export function decodeLineRequest({
   operation,
   body,
@@ -46,7 +45,7 @@ export function decodeLineRequest({
   return take && { take };
 }
 
-/** What the caches that are in the way of a request have to give back. */
+/** Returns the `RECALL` level that the request demands from conflicting caches. */
 export function recallLevelOf(request: LineRequest): number {
   return 'write' in request || 'expiry' in request || ('take' in request && modeOf(request.take) === TAKE_MODE.X)
     ? RECALL.give
@@ -54,15 +53,15 @@ export function recallLevelOf(request: LineRequest): number {
 }
 
 /**
- * True when the cache of `session` has to give back something before the request of `by` can be served. Copies may stay beside each other. A write or read
- * through the log does not count as a use of the session's own copy: that copy is treated like all others.
+ * True if the cache of `session` must downgrade or drop its copy before the request of `requester` can be served.
+ * Shared copies can coexist. For a read or write through the log, the requester's own copy conflicts like any other.
  */
 export function isConflicting(line: LineRow, session: number, requester: number, request: LineRequest): boolean {
   if ('take' in request && session === requester) return false;
   return session === line.owner || recallLevelOf(request) === RECALL.give;
 }
 
-/** What a cache may keep of a recalled line. */
+/** Returns the state (`HOLD_STATE.S` or `HOLD_STATE.I`) in which a cache can keep a recalled cache line. */
 export function stateAfterRecall(recall: number): number {
   return recall === RECALL.share ? HOLD_STATE.S : HOLD_STATE.I;
 }

@@ -1,7 +1,4 @@
-/**
- * Keys and their values. The name of a key and a row of four numbers are always in memory; the values are messages in a store, whose bodies may be only in the
- * state store (services/messages).
- */
+/** A shard's keys and values. Values are kept in a message store, so that they can be evicted from memory to disk. */
 
 import { numberKey, stringKey, tupleKey } from '../keys.js';
 import { CounterFloor, counterOf } from '../message-ids.js';
@@ -12,31 +9,25 @@ import { earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from './rows.js';
 
-/** The name of the store of values among the tables of its group. */
 export const VALUES_TABLE = 'cache.values';
 
-/**
- * Each value is written behind the last one. The oldest values have to move when the places from the first to the last are more than this many times the number
- * of values...
- */
+/** Values are appended. The store is compacted once its span of positions is this many times the number of values. */
 const SPAN_RATIO_MAX = 4;
-/** ...and more than PLACES_MIN. Then each write moves MOVES of the first values behind the last, and the gaps are freed in chunks. */
+/** Shorter spans are not compacted. To compact, each write re-appends the oldest values, which frees their pages. */
 const COMPACTED_SPAN_MIN = 4096;
 const MOVES_PER_WRITE = 2;
 
-/** Versions above this are renumbered. The rest of the range is left for owners, which count versions by themselves. */
+/** Key versions above this are renumbered. The rest of the range is for owning caches, which increment them locally. */
 const VERSION_MAX = 2 ** 52;
-/** Renumbered versions start here: far above any that was reached by counting, so that none is used twice. */
+/** Renumbered key versions start here, far above any version reached by incrementing, so that none is reused. */
 const RENUMBERED_FROM = 2 ** 51;
 
-/** The messages that hold the values. */
 export class ValueStore extends MessageStore {
   override get version(): number {
     return this.size === 0 ? ROWS_VERSION.oldest : 3;
   }
 }
 
-/** The new state of a key. */
 export interface KeyUpdate {
   readonly value: Buffer | null;
   readonly version: number;
@@ -48,13 +39,13 @@ const EXPIRY_KEY = tupleKey('number', 'string');
 
 export class KeyStore {
   readonly #table: SortedIndex<string, KeyRow>;
-  /** counter -> the greatest version among the forgotten keys that share this counter. */
+  /** Counter number -> the highest version of the deleted keys that hash to this counter. */
   readonly #deletedVersions: Table<number, number>;
   readonly #floor: CounterFloor;
-  /** `last` -> the place that was given last. */
+  /** Has one row, `last`: the position of the most recently appended value. */
   readonly #positions: Table<string, number>;
   readonly #values: ValueStore;
-  /** (date, key) of values that expire by themselves. Derived when the rows are from an earlier release, which did not store it. */
+  /** (expiry time, key) of the values that the shard expires. Rebuilt for rows of a release that did not store it. */
   readonly #expiring: SortedIndex<readonly [number, string], number> & { readonly hasStoredCount: boolean };
 
   constructor(tables: Tables, values: ValueStore) {
@@ -67,7 +58,7 @@ export class KeyStore {
     tables.add(VALUES_TABLE, values);
   }
 
-  /** `isKept`: true when the value of that key must not expire by itself now. */
+  /** `isExpirySuspended` returns true if the shard must not expire the key's value now. */
   onRestored(isExpirySuspended: (key: string) => boolean): void {
     if (this.#expiring.hasStoredCount) return;
     for (const [key, { expires }] of this.#table.scan())
@@ -78,7 +69,6 @@ export class KeyStore {
     return this.#table.size;
   }
 
-  /** Bytes of all values. */
   get bytes(): number {
     return this.#values.bytes;
   }
@@ -87,23 +77,23 @@ export class KeyStore {
     return this.#table.get(key);
   }
 
-  /** Keys and their entries in order: those behind `after`, and none before `from`. */
+  /** Yields the keys that are greater than `after` and at least `from`, with their rows, in order. */
   *scanAfter(after: string, from: string): IterableIterator<[string, KeyRow]> {
     for (const [key, entry] of this.#table.scan(after < from ? from : after)) if (key !== after) yield [key, entry];
   }
 
-  /** The greatest version that the key can have had. */
+  /** Returns the key's version or, if it has no row, the highest version that it can have had. */
   versionOf(key: string): number {
     return this.#table.get(key)?.version ?? this.#deletedVersions.get(counterOf(key)) ?? this.#floor.value;
   }
 
-  /** The value, not to be changed nor kept beyond the current entry; null when there is no such key. */
+  /** Returns null if the key has no value. The buffer is read-only, and valid only during the current log entry. */
   valueOf(key: string, entry = this.#table.get(key)): Buffer | null {
     const position = entry?.position ?? 0;
     return position === 0 ? null : this.#valueAt(position);
   }
 
-  /** Keeps a row for a key without a value while a cache has its line, so that its version is not lost. */
+  /** Gives a key without a value a row while a cache holds its cache line, so that its version is not lost. */
   ensureRow(key: string): void {
     if (this.#table.get(key) !== undefined) return;
     this.#table.put(key, { position: 0, version: this.versionOf(key), expires: 0, writers: NO_WRITERS });
@@ -111,7 +101,7 @@ export class KeyStore {
 
   write(key: string, { value, version, expires, writers }: KeyUpdate): void {
     const previous = this.#table.get(key);
-    // Append first: the new value may be a slice of the old one.
+    // Append before removing, because the new value can share memory with the old value.
     const position = value === null ? 0 : this.#append(key, value);
     this.#removeValue(key, previous);
     this.#table.put(key, { position, version, expires, writers });
@@ -119,15 +109,15 @@ export class KeyStore {
     this.#compact();
   }
 
-  /** Skips versions of a key that caches may have seen, but that are lost: none of them is given again. */
+  /** Skips versions of a key that caches may have seen but that were lost, so that they are never reused. */
   skipVersions(key: string, count: number): void {
     const entry = this.#table.get(key);
     if (entry !== undefined) this.#table.put(key, { ...entry, version: entry.version + count });
   }
 
   /**
-   * Lowers a version that is too close to the end of the range to be incremented. Only a cache that wrote back a version
-   * it had not counted up to can cause this. Refusing writes instead would block all keys that share the counter.
+   * Lowers a key version that is too close to 2^53 to be incremented. Only a cache that wrote back a version which it
+   * had not counted up to can cause this. Rejecting writes instead would block all keys that share the counter.
    */
   renumber(key: string): void {
     const previous = this.versionOf(key);
@@ -138,7 +128,6 @@ export class KeyStore {
     else this.#table.put(key, { ...entry, version });
   }
 
-  /** Stops the value from expiring by itself, or allows it again. */
   setExpirySuspended(key: string, isSuspended: boolean): void {
     const expires = this.#table.get(key)?.expires ?? 0;
     if (expires === 0) return;
@@ -146,7 +135,7 @@ export class KeyStore {
     else this.#expiring.put([expires, key], 0);
   }
 
-  /** Forgets a key without a value, except its version. */
+  /** Deletes the row of a key that has no value. Its version is kept in the shared counter. */
   deleteIfEmpty(key: string): void {
     const entry = this.#table.get(key);
     if (entry === undefined || entry.position > 0) return;
@@ -155,7 +144,6 @@ export class KeyStore {
     if (entry.version > (this.#deletedVersions.get(counter) ?? 0)) this.#deletedVersions.put(counter, entry.version);
   }
 
-  /** The key whose value expires next, and when. */
   nextToExpire(): readonly [date: number, key: string] | undefined {
     const [key] = this.#expiring.first() ?? [];
     return key;
@@ -197,7 +185,7 @@ export class KeyStore {
     if (entry.position > 0) this.#values.find('')?.remove(entry.position);
   }
 
-  /** Moves some of the oldest values when there are large gaps between them. Uses only what is the same on all replicas. */
+  /** Re-appends the oldest values if the store has large gaps. Depends only on state that is equal on all replicas. */
   #compact(): void {
     const backlog = this.#values.find('');
     for (let i = 0; i < MOVES_PER_WRITE; i++) {

@@ -1,7 +1,7 @@
 /**
- * The shard's side of the coherent cache: which cache has a line, which requests wait for it, and the newest value that was written back. A line is held either
- * by many caches as copies or by one alone. Requests are served in order, each once the caches have given back what it needs. A recall is a mark on a hold: the
- * cache is told again until it has given the line back.
+ * The shard's side of the cache coherence protocol: tracks each cache line's holders (many sharers or one owner), its
+ * waiting requests and its newest flushed value. Requests are served in order, each once the conflicting copies are
+ * relinquished. A recall is a marker on a cache's hold, and is resent until the cache complies.
  */
 
 import { encode } from '../../../protocol/codec.js';
@@ -49,15 +49,14 @@ import { CacheLineQueries } from './listing.js';
 import { EXPIRY_OPERATION, holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL } from './rows.js';
 import { CoherenceDirectory } from './state.js';
 
-/** The limits for the lines of a shard. Tests may set lower ones. */
 export type CacheLineLimits = LimitValues<typeof CACHE_SERVICE.limits>;
 
 export const CACHE_LINE_LIMITS: CacheLineLimits = toLimitValues(CACHE_SERVICE.limits);
 
-/** Versions that are skipped when owner and backup are lost: the owner may have written and acknowledged some of them. */
+/** Key versions skipped if the owner and its backup replica are both lost. The owner may have acknowledged some. */
 const LOST_VERSIONS = 2 ** 32;
 const EMPTY_BODY = Buffer.alloc(0);
-/** Most values that expire before one entry; the others expire before the next. */
+/** Maximum number of values that expire per log entry. The rest expire with the next entry. */
 const EXPIRIES_PER_ENTRY_MAX = 1000;
 
 const { operations } = CACHE_SERVICE;
@@ -71,13 +70,13 @@ const TOO_MANY_KEYS = rejection(
   'this shard has reached its limit of keys or of cached copies: delete keys that are no longer needed',
 );
 
-/** A record, as messages have it. */
+/** A key's state as caches send it: [value, version, remaining TTL in ms, writers]. */
 type LineRecord = ArgumentOf<'line.recover'>[2][number][1];
 
-/** Counters since this process began, for all shards together. */
+/** Counters since this process started, summed over all shards. */
 export class CacheLineCounts {
   recalls = 0;
-  /** Lines that were opened as of their last flush, although a backup may have had more. */
+  /** Cache lines that were reset to their last flushed value, although the backup replica may have had newer writes. */
   losses = 0;
 }
 
@@ -89,7 +88,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
   readonly #listing: CacheLineQueries;
-  /** The argument of `line.find` has never been used. */
+  /** `line.find` has never used its argument, so any body is accepted. */
   readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => [] };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
     'line.take': (take, command, at, effects) => this.#handleRequest({ take }, command, at, effects),
@@ -130,12 +129,10 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     this.#directory.onRestored(time);
   }
 
-  // ---- commands
-
-  /** A request for a line. It is served at once, or waits for earlier requests and for caches that have to give the line back. */
+  /** Serves a request immediately, or queues it behind earlier requests and the recall of conflicting copies. */
   #handleRequest(request: LineRequest, command: Command, at: Position, effects: Effects): Outcome {
     const { name, session, lane, operation } = command;
-    // An expired value has to go before a new request is served.
+    // An expired value must be deleted before a new request is served.
     if (at.lastJump > 0) this.#expireIfDue(name, at, effects);
     const line = this.#lines.get(name);
     if (line === undefined || (line.waiting.length === 0 && !this.#isBlocked(line, session, request))) {
@@ -158,7 +155,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   #relinquish(session: number, item: ArgumentOf<'line.give'>[number], at: Position, effects: Effects): boolean {
     const [key, grant, keep, backup, record] = item;
     const line = this.#lines.get(key);
-    // The message is about an earlier grant, or the backup has already been asked.
+    // Ignore a message about an earlier grant, or about a cache line that is being recovered from the backup replica.
     if (line === undefined || holdOf(line, session)?.grant !== grant || line.isOrphaned) return false;
     const isOwner = line.owner === session;
     if (keep === HOLD_STATE.E && !isOwner) return false;
@@ -175,7 +172,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return true;
   }
 
-  /** The backup tells what it has of an owner whose session has ended. It may know of that end before this shard does. */
+  /** Stores a backup replica's records of an owner whose session has ended. This shard may not know of that end yet. */
   #recover(
     backup: number,
     [owner, isLast, records]: ArgumentOf<'line.recover'>,
@@ -192,14 +189,14 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return result(writeInteger(written.length));
   }
 
-  /** The backup writes what it has of an owner that it does not hear. The owner may be alive, and may go on with this or another backup. */
+  /** Stores a backup replica's records of an unresponsive owner, which may be alive and may switch backup replicas. */
   #saveRecords(backup: number, [owner, records]: ArgumentOf<'line.save'>, at: Position): Outcome {
     const written = this.#writeNewer(backup, owner, records, at);
     for (const key of written) this.#directory.savedVersions.put(key, this.#keys.versionOf(key));
     return result(writeInteger(written.length));
   }
 
-  /** Writes the records of the backup of `owner` that are newer than the stored ones. Returns their keys. */
+  /** Stores those of a backup replica's records that are newer than the shard's version. Returns their keys. */
   #writeNewer(backup: number, owner: number, records: ArgumentOf<'line.save'>[1], at: Position): string[] {
     const written: string[] = [];
     for (const [key, record] of records) {
@@ -212,9 +209,8 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return written;
   }
 
-  /** Writes what the owner of the line, or its backup, knows about the key. */
   #writeRecord(key: string, [value, version, ttl_ms, writers]: LineRecord, at: Position): void {
-    // A date that is computed again from the remaining time would move later with each change of owner.
+    // Recomputing the expiry time from the remaining TTL would delay it with each change of owner.
     const keepsExpiry = at.rules >= RULES_V4 && isSameExpiry(writers);
     const stored = keepsExpiry && value !== null ? (this.#keys.find(key)?.expires ?? 0) : 0;
     const expires = stored > 0 ? stored : expiryOf(ttl_ms, at);
@@ -223,9 +219,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     this.#directory.updateExpiry(key);
   }
 
-  // ---- serving requests
-
-  /** Serves the waiting requests in order, until a cache has to give something back first. */
+  /** Serves a cache line's waiting requests in order, until one of them needs a recall. */
   #serveWaiters(key: string, line: LineRow, at: Position, effects: Effects): void {
     for (;;) {
       const [waiter] = line.waiting;
@@ -248,13 +242,12 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     this.#directory.deleteIfUnused(key);
   }
 
-  /** True while caches have to give something back before the request can be served. */
   #isBlocked(line: LineRow, requester: number, request: LineRequest): boolean {
     if (line.isOrphaned) return true;
     return line.holds.some(({ session }) => isConflicting(line, session, requester, request));
   }
 
-  /** Recalls the line from the caches that have to give something back, unless they were told already. */
+  /** Recalls the cache line from each conflicting cache, unless a sufficient recall is already outstanding. */
   #sendRecalls(
     key: string,
     line: LineRow,
@@ -279,7 +272,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
       .map(({ session, grant }) => ({ session, recall: [key, grant, stateAfterRecall(level)] }));
   }
 
-  /** The recalls that a command will cause, so that caches can be told while the command is still being committed. */
+  /** Returns the recalls that a command will cause, so that they can be sent while the command is being committed. */
   predictNotices(command: ProposedCommand): readonly CacheNotice[] {
     const { name, session, operation } = command;
     if (operation !== LINE_TAKE && operation !== LINE_WRITE && operation !== LINE_UPDATE && operation !== LINE_READ)
@@ -290,7 +283,6 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return request === undefined ? [] : this.#neededRecalls(name, line, session, request);
   }
 
-  /** Serves a request. */
   #serve(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
     this.#expireIfDue(key, at, effects);
     if (at.rules >= RULES_V4) this.#keys.renumber(key);
@@ -323,7 +315,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
 
   #grantResult(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
     const { expires = 0, writers = NO_WRITERS } = this.#keys.find(key) ?? {};
-    // A value that has not expired has at least 1 ms left, because 0 means for ever.
+    // Report at least 1 ms for a value that has not expired, because 0 means that it never expires.
     const ttl_ms = expires === 0 ? 0 : Math.max(1, expires - at.date);
     const record = [this.#keys.valueOf(key), this.#keys.versionOf(key), ttl_ms, writers];
     return result(encode([grant, state, record, backup]));
@@ -358,8 +350,6 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return result(encode([version + 1]));
   }
 
-  // ---- holders that must give up their lines
-
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     const keys = new Set([...sessions].flatMap((session) => this.#directory.keysAwaitedBy(session)));
     for (const key of keys)
@@ -373,8 +363,8 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   }
 
   /**
-   * A forbidden line is only recalled, because its cache serves hits until it receives the recall. If the cache does
-   * not return the line, the recall time limit ends the hold.
+   * A cache line whose permission was revoked is only recalled, because its cache serves hits until it receives the
+   * recall. If the cache does not comply, the time limit for recalls ends the hold.
    */
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
     for (const session of sessions)
@@ -396,12 +386,11 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     effects.notify({ session, recall: [key, hold.grant, HOLD_STATE.I] });
   }
 
-  /** Each session that has a recalled hold, with the cluster time of its oldest recall in ms. */
   oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
     return this.#directory.oldestRecalls();
   }
 
-  /** Also takes lines that were not recalled, because each of them would delay its next user by the full time limit. */
+  /** Also takes cache lines that were not recalled, because each would delay its next user by the full time limit. */
   #reclaim(session: number, at: Position, effects: Effects): number {
     const count_max = this.#limits.lines_per_command_max;
     const keys = new Set([
@@ -423,7 +412,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return count;
   }
 
-  /** Leaves the backup's own holds alone: an owner can name any session as its backup, without that session's consent. */
+  /** Leaves the backup replica's own holds alone, because an owner can name any session without its consent. */
   #freeOrphans(backup: number, at: Position, effects: Effects): number {
     const keys = this.#directory.orphansOf(backup, this.#limits.lines_per_command_max);
     for (const key of keys) {
@@ -433,9 +422,6 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return keys.length;
   }
 
-  // ---- lost owners
-
-  /** Takes a line from its owner, which is gone. */
   #evictOwner(key: string, line: LineRow, at: Position, effects: Effects): void {
     const { owner } = line;
     this.#lines.touch(key);
@@ -444,14 +430,12 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     this.#serveWaiters(key, line, at, effects);
   }
 
-  /** Owner and backup are gone: the line opens as of its last flush. */
+  /** Resets a cache line to its last flushed value, because its owner and its backup replica are both gone. */
   #resetLostLine(key: string, line: LineRow, at: Position, effects: Effects): void {
     this.#counts.losses++;
     this.#keys.skipVersions(key, LOST_VERSIONS);
     this.#evictOwner(key, line, at, effects);
   }
-
-  // ---- sessions and time
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     const changed = new Map<string, LineRow>();
@@ -499,7 +483,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
       }
   }
 
-  /** Sessions of backups that are asked for the records of their owners: when such a session has ended too, nobody answers. */
+  /** Returns the backup replicas that must recover orphaned cache lines. If their sessions end, they never will. */
   watchedSessions(): IterableIterator<number> {
     return this.#directory.recoveringBackups();
   }
@@ -520,8 +504,8 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   }
 
   /**
-   * Expiry writes a new version without a value, like a deletion. Copies expire by themselves, since they were told a shorter time to live; but they count the
-   * time as it passed for them. So copies that were granted before the dates were set forward have to come back first, as for a write.
+   * Expiry writes a new version without a value. Cached copies have a shorter TTL and normally expire first, but copies
+   * granted before a forward jump of the group's wall-clock time must be recalled first, as for a write.
    */
   #expireIfDue(key: string, at: Position, effects: Effects): void {
     const entry = this.#keys.find(key);
@@ -542,8 +526,6 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     }
     this.#keys.write(key, { value: null, version: entry.version + 1, expires: 0, writers: entry.writers });
   }
-
-  // ---- listing
 
   noticesOf(session: number): CacheNotices {
     return this.#listing.noticesOf(session);
@@ -572,7 +554,7 @@ function isBackedUpBy(line: LineRow, backup: number, owner: number): boolean {
   return line.owner === owner && line.backup === backup;
 }
 
-/** The date at which a value with that time to live expires; 0: never. The result fits the rows. */
+/** Returns the wall-clock time at which a TTL ends (0: never), capped so that it fits into a row. */
 function expiryOf(ttl_ms: number, { date }: Position): number {
   return ttl_ms === 0 ? 0 : Math.min(date + ttl_ms, Number.MAX_SAFE_INTEGER);
 }

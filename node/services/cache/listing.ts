@@ -1,4 +1,4 @@
-/** Read-only views of the lines of a shard: what a cache has to give back, and what people ask for. */
+/** Read-only queries on a shard's cache lines: outstanding recalls for caches, and listings for users. */
 import { encode } from '../../../protocol/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
@@ -20,13 +20,11 @@ export class CacheLineQueries {
     this.#directory = directory;
   }
 
-  /** `line.watch` */
   watchRecalls(session: number): Outcome {
     const { recalls, orphans } = this.noticesOf(session);
     return result(encode([recalls.slice(0, LIMITS.recalls_max), orphans.slice(0, LIMITS.recalls_max)]));
   }
 
-  /** Everything that a cache has to give back, or to answer for as a backup. */
   noticesOf(session: number): CacheNotices {
     const recalls: CacheNotices['recalls'][number][] = [];
     for (const key of this.#directory.keysHeldBy(session)) {
@@ -41,7 +39,7 @@ export class CacheLineQueries {
     return { recalls, orphans };
   }
 
-  /** The caches that have to give back a line, each with the number of requests that wait for it. */
+  /** Yields, for each contended cache line, the conflicting caches and the number of requests that wait for them. */
   *blockedRequests(): IterableIterator<readonly [session: number, requests: number]> {
     for (const key of this.#directory.contendedKeys) {
       const line = this.#directory.lines.get(key);
@@ -54,7 +52,6 @@ export class CacheLineQueries {
     }
   }
 
-  /** `line.find` */
   describeLine(key: string, date: number): Outcome {
     if (!KEY_NAMING.isValid(key)) return rejection('INVALID', KEY_NAMING.rule);
     const entry = this.#directory.keys.find(key);
@@ -72,7 +69,6 @@ export class CacheLineQueries {
     return result(encode([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]));
   }
 
-  /** `line.list` */
   listLines([glob, after, limit]: ArgumentOf<'line.list'>, scope = ListingScope.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     for (const [key, { version }] of this.#scanKeys(scope, literalPrefixOf(glob), after)) {
@@ -92,13 +88,12 @@ export class CacheLineQueries {
     return result(encode(page.rows));
   }
 
-  /** `line.keys` */
   listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = ListingScope.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     for (const [key, { position, expires }] of this.#scanKeys(scope, prefix, after)) {
       if (page.isFull) break;
       const isOwned = (this.#directory.lines.get(key)?.owner ?? 0) > 0;
-      // An expired value stays in its row until an entry removes it, and one entry removes at most 1,000.
+      // An expired value stays in its row until a log entry removes it, and one entry removes at most 1,000 values.
       const hasExpired = now.rules >= RULES_V4 && expires > 0 && expires <= now.date;
       page.add([key, isOwned ? null : position > 0 && !hasExpired]);
     }

@@ -1,69 +1,67 @@
-/** The rows that a shard keeps for each key. */
+/** The rows that a shard stores for each cache key, and their codecs. */
 import { bytes, type Field, FieldError, flag, list, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { plainRow, type RowCodec } from '../stored-table.js';
 
-/** The last write of each writer to a key: [session, number, version]. */
+/** Each writer's last write to a key, for deduplication: [session, write number, resulting version]. */
 export type LastWrites = readonly (readonly [session: number, number: number, version: number])[];
 
-/** A key that has a value, or whose line a cache has. Never changed in place. */
+/** The row of a key that has a value, or whose cache line is held by a cache. Never changed in place. */
 export interface KeyRow {
-  /** Where the value is stored; 0: the key has no value. */
+  /** The value's position in the `ValueStore`, or 0 if the key has no value. */
   readonly position: number;
   readonly version: number;
-  /** Date at which the value expires, ms; 0: never. Ignored while a cache owns the line: that cache lets the value expire. */
+  /** Wall-clock expiry time in ms (0: never). Ignored while a cache owns the key, because the owner expires it. */
   readonly expires: number;
   readonly writers: LastWrites;
 }
 
 export const NO_WRITERS: LastWrites = [];
 
-/** What a recall demands: nothing; to keep no more than a copy; to keep nothing. */
+/** What a recall demands of a cache: nothing, a downgrade to a shared copy, or dropping its copy. */
 export const RECALL = { none: 0, share: 1, give: 2 } as const;
 
-/** What a cache has of a line. */
+/** One cache's shared or exclusive hold on a cache line. */
 export interface LineHold {
   readonly session: number;
-  /** The index of the entry that granted it. All messages about this hold name it. */
+  /** Index of the log entry that granted the hold. All messages about the hold carry this index. */
   readonly grant: number;
   recall: number;
 }
 
-/** Used instead of an operation when an expired value waits for its copies, and no session asks. */
+/** The operation number of the internal request that recalls the cached copies of an expired value. */
 export const EXPIRY_OPERATION = 0;
 
-/** A command that waits for a line. */
 export interface WaitingRequest {
-  /** Index of the command's entry. Requests wait in this order. */
+  /** Index of the command's log entry, which determines the order of waiting requests. */
   readonly index: number;
-  /** 0: no session asks. */
+  /** 0 for the internal request that expires a value. */
   readonly session: number;
   readonly lane: number;
   readonly operation: number;
   readonly body: Buffer;
 }
 
-/** The caches that have a line, and the requests that wait for it. There is a row only while there are any. */
+/** The holders of a cache line and its waiting requests. The row exists only while there is at least one of either. */
 export interface LineRow {
-  /** In the order of the grants. Replaced when a cache comes or goes: an array of the exact length takes a fifth of a map's memory, and most have one hold. */
+  /** In order of grant. Replaced on change, because an exact-length array takes a fifth of the memory of a Map. */
   holds: readonly LineHold[];
-  /** The session of the cache that has the line alone; 0: the line is free or shared. */
+  /** The session of the cache that holds the cache line exclusively, or 0 if it is free or shared. */
   owner: number;
-  /** The session of the cache that keeps the owner's newest record; 0: none. */
+  /** The session of the backup replica, which keeps a copy of the owner's newest write, or 0. */
   backup: number;
-  /** True when the owner's session has ended and its backup is being asked. */
+  /** True if the owner's session has ended and the shard is waiting for the backup replica's records. */
   isOrphaned: boolean;
   readonly waiting: WaitingRequest[];
 }
 
-/** What the cache of `session` has of the line. */
 export function holdOf({ holds }: LineRow, session: number): LineHold | undefined {
   return holds.find((hold) => hold.session === session);
 }
 
 /**
- * A stored version of a key. It can exceed 2^53 - 1: a cache can write back any version, and writes, lost owners and
- * restores add to it. `Entries.renumber` brings it back into range before a client gets it.
+ * A stored key version. It can exceed 2^53 - 1, because a cache can write back any version, and writes, lost owners and
+ * restores add to it. `KeyStore.renumber` brings it back into range before a client receives it.
  */
 const VERSION: Field<number> = {
   typeName: 'a version',

@@ -1,4 +1,4 @@
-/** The lines of a shard, and indexes derived from them: holds, waiting requests, and backups that are asked. What happens to a line is decided in lines.ts. */
+/** A shard's coherence directory: its cache line rows and their indexes. `CoherenceService` decides the transitions. */
 import { stringKey, tupleKey } from '../keys.js';
 import { numberRow } from '../stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../table.js';
@@ -6,35 +6,32 @@ import type { Tables } from '../tables.js';
 import { KeyStore, type ValueStore } from './entries.js';
 import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL, type WaitingRequest } from './rows.js';
 
-/** The session of a request that nobody made. */
+/** The session ID of the internal request that expires a value. */
 const NO_SESSION = 0;
 const BY_SESSION = tupleKey('number', 'string').compare;
 
-/** An index by (session, key). */
 type SessionKeyIndex<V> = SortedIndex<readonly [session: number, key: string], V>;
 
 export class CoherenceDirectory {
   readonly keys: KeyStore;
   readonly lines: Table<string, LineRow>;
   /**
-   * Owned keys whose record the backup has written, with the version of that record. The backup may have forgotten the record since, and an older one of the
-   * owner may still arrive.
+   * Owned keys whose record the backup replica has flushed -> that record's version. The backup replica may have
+   * dropped the record since, and an older record from the owner can still arrive.
    */
   readonly savedVersions: Table<string, number>;
-  /** All holds. */
   readonly #holds: SessionKeyIndex<null> = createIndex(BY_SESSION);
-  /** Waiting requests, with the number of each session. */
+  /** (session, key) -> the number of that session's requests that wait for the key. */
   readonly #waiters: SessionKeyIndex<number> = createIndex(BY_SESSION);
-  /** Orphaned lines, by the session of their backup. */
+  /** Orphaned cache lines, by the session of their backup replica. */
   readonly #orphans: SessionKeyIndex<null> = createIndex(BY_SESSION);
   /**
-   * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The times
-   * and their order are not stored and differ between replicas, so applying an entry must not depend on them.
+   * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The
+   * times and their order are not stored and differ between replicas, so applying an entry must not depend on them.
    */
   readonly #recalledAt = new Map<number, Map<string, number>>();
   /** The recalled holds, in an order that is the same on all replicas. */
   readonly #recalled: SessionKeyIndex<null> = createIndex(BY_SESSION);
-  /** Bytes of all waiting requests. */
   waitingBytes = 0;
 
   constructor(tables: Tables, values: ValueStore) {
@@ -63,7 +60,6 @@ export class CoherenceDirectory {
     return this.#orphans.size;
   }
 
-  /** Keys of the lines that a session has. */
   keysHeldBy(session: number, count_max?: number): string[] {
     return keysOf(this.#holds, session, count_max);
   }
@@ -72,7 +68,7 @@ export class CoherenceDirectory {
     return keysOf(this.#recalled, session, count_max);
   }
 
-  /** Each session that has a recalled hold, with the cluster time of its oldest recall in ms. */
+  /** Yields each session that has an outstanding recall, with the cluster time of its oldest recall in ms. */
   *oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
     for (const [session, times] of this.#recalledAt) yield [session, times.values().next().value ?? 0];
   }
@@ -85,12 +81,11 @@ export class CoherenceDirectory {
     return keysOf(this.#orphans, session, count_max);
   }
 
-  /** Keys that requests wait for, each once. */
   get contendedKeys(): ReadonlySet<string> {
     return new Set([...this.#waiters.scan()].map(([[, key]]) => key));
   }
 
-  /** Sessions of backups that are being asked, each once. */
+  /** Yields the session of each backup replica that must recover an orphaned cache line, once. */
   *recoveringBackups(): IterableIterator<number> {
     let last = 0;
     for (;;) {
@@ -101,33 +96,31 @@ export class CoherenceDirectory {
     }
   }
 
-  /** True when the value must not expire by itself: a cache owns the line and lets it expire, or copies have to come back first. */
+  /** True if the shard must not expire the value: a cache owns the key, or cached copies are being recalled. */
   #isExpirySuspended(key: string): boolean {
     return (this.lines.get(key)?.owner ?? 0) > 0 || this.isExpiring(key);
   }
 
-  /** True when the value has expired and waits for its copies. */
+  /** True if the value has expired and its cached copies are being recalled. */
   isExpiring(key: string): boolean {
     return this.#waiters.get([NO_SESSION, key]) !== undefined;
   }
 
-  // ---- changes
-
-  /** Called when the value of a key, its owner or its line have changed: updates whether the value expires by itself. */
+  /** Must be called after a key's value, owner or cache line changes. Updates whether the shard expires the value. */
   updateExpiry(key: string): void {
     if ((this.keys.find(key)?.expires ?? 0) > 0) this.keys.setExpirySuspended(key, this.#isExpirySuspended(key));
   }
 
-  /** Adds a hold behind the others, so that holds are in the order of their grants. */
+  /** Appends the hold, so that a cache line's holds stay in order of grant. */
   addHold(key: string, line: LineRow, hold: LineHold): void {
     const others = holdsExcept(line, hold.session);
-    // An array that grows gets room for 17 at once. Most lines have one hold.
+    // Growing an array allocates 17 slots, and most cache lines have one hold.
     line.holds = others.length === 0 ? [hold] : [...others, hold];
     this.#holds.put([hold.session, key], null);
     this.#clearRecall(key, hold.session);
   }
 
-  /** Marks a hold as recalled. A stronger demand keeps the time of the first, so that a partial return gains no time. */
+  /** Marks a hold as recalled. A stronger recall keeps the first one's time, so partial compliance gains no time. */
   markRecalled(key: string, hold: LineHold, level: number, time: number): void {
     if (hold.recall === RECALL.none) this.#indexRecall(key, hold.session, time);
     hold.recall = level;
@@ -139,13 +132,11 @@ export class CoherenceDirectory {
     this.#clearRecall(key, session);
   }
 
-  /** The owner is gone, and its backup is being asked. */
   markOrphaned(key: string, line: LineRow): void {
     line.isOrphaned = true;
     this.#orphans.put([line.backup, key], null);
   }
 
-  /** No cache owns the line any more. */
   clearOwner(key: string, line: LineRow): void {
     if (line.isOrphaned) this.#orphans.delete([line.backup, key]);
     const hold = holdOf(line, line.owner);
@@ -160,20 +151,18 @@ export class CoherenceDirectory {
     this.updateExpiry(key);
   }
 
-  /** Adds a request to those that wait for the line. */
   enqueue(key: string, line: LineRow, request: WaitingRequest): void {
     this.lines.touch(key);
     line.waiting.push(request);
     this.#countRequest(key, request, 1);
   }
 
-  /** Removes the first waiting request, because it is being served. */
   dequeue(key: string, line: LineRow): void {
     const request = line.waiting.shift();
     if (request !== undefined) this.#countRequest(key, request, -1);
   }
 
-  /** Removes waiting requests; false when there were none of these. */
+  /** Removes the matching waiting requests. Returns false if none matched. */
   removeWaiters(key: string, line: LineRow, matches: (request: WaitingRequest) => boolean): boolean {
     const removed = line.waiting.filter(matches);
     if (removed.length === 0) return false;
@@ -184,7 +173,6 @@ export class CoherenceDirectory {
     return true;
   }
 
-  /** Removes the row of a line that no cache has and no request waits for. */
   deleteIfUnused(key: string): void {
     const line = this.lines.get(key);
     if (line !== undefined) {

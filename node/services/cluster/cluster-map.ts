@@ -1,6 +1,6 @@
 /**
- * The map of the cluster: its members, and on which of them its shards should be. Members join and leave by commands; all other changes are proposed by the
- * leader of the group. Each of those entries names the state that it was based on, so an entry that arrives late or twice has no effect.
+ * The cluster map: the members, and each shard's target replicas. Members join and leave through commands. The leader
+ * proposes placement changes with the state that they are based on, so a late or duplicate entry has no effect.
  */
 import { encode } from '../../../protocol/codec.js';
 import { list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
@@ -32,17 +32,16 @@ import type { Tables } from '../tables.js';
 import { type Member, type MemberLimits, MemberTable } from './members.js';
 import { type Placement, PlacementTable } from './placements.js';
 
-/** The settings of the cluster as a whole. */
 export interface ClusterInfo {
-  /** The name of the cluster, with a part that distinguishes it from others of that name. */
+  /** The cluster's name, with a suffix that distinguishes it from other clusters of the same name. */
   readonly cluster: string;
-  /** Number of shards. It never changes. */
+  /** Number of shards, which never changes. */
   readonly shards: number;
-  /** The replication factor: replicas of each shard, if there are as many members. `shard.replicas` changes it. */
+  /** The replication factor: replicas per shard, if there are enough members. `shard.replicas` changes it. */
   readonly copies: number;
-  /** Ids of the first members: the configuration with which the log of every group begins. */
+  /** IDs of the initial members: the configuration with which the log of every Raft group begins. */
   readonly initialMembers: readonly string[];
-  /** Index of the last entry that changed anything on the map. */
+  /** Index of the last log entry that changed the cluster map. */
   readonly changedIndex: number;
 }
 
@@ -66,16 +65,13 @@ const ZONE_ROW: RowCodec<string, string> = {
   pack: (zone) => zone,
   unpack: (packed) => ZONE_NAME.check(packed),
 };
-/** The key of the only row of the table. */
 const ROW_KEY = 'cluster';
 
-/** The map. Empty until the cluster is founded. */
 export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   readonly declaration = CLUSTER_SERVICE;
   readonly #rows: Table<string, ClusterInfo>;
   readonly #membership: MemberTable;
   readonly #shards: PlacementTable;
-  /** The zone of each member that has one. */
   readonly #zones: Table<string, string>;
   readonly handlers: Handlers<typeof CLUSTER_SERVICE> = {
     'member.join': (argument, _command, { index }) => {
@@ -109,14 +105,14 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     this.#membership.onRestored();
   }
 
-  /** Undefined until the cluster is founded. */
+  /** Undefined until the cluster is bootstrapped. */
   get info(): ClusterInfo | undefined {
     return this.#rows.get(ROW_KEY);
   }
 
   /**
-   * Index of the last entry that changed a member or a placement; 0 before the cluster is founded. Whoever has seen the map at this number has seen all
-   * changes. It is the same on all replicas, and stored with the rows; 0 while the rows are still being read back.
+   * Index of the last entry that changed a member or a placement, which serves as the map's version. It is stored, and
+   * equal on all replicas. It is 0 before the cluster is bootstrapped and while the rows are being loaded.
    */
   get changedIndex(): number {
     return this.info?.changedIndex ?? 0;
@@ -129,32 +125,28 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
 
   readonly zoneOf: ZoneLookup = (id) => this.#zones.get(id) ?? '';
 
-  /** The present members by id, including those that are leaving. */
+  /** Yields the current members, including those that are leaving, ordered by ID. */
   members(): IterableIterator<Member> {
     return this.#membership.current();
   }
 
-  /** The member with that id, even if it was removed. */
+  /** Also finds members that were removed. */
   member(id: string): Member | undefined {
     return this.#membership.find(id);
   }
 
-  /** Ids of all present and former members. */
   allIds(): string[] {
     return [...this.#membership.all()].map(({ id }) => id);
   }
 
-  /** Ids of former members. */
   removedIds(): string[] {
     return [...this.#membership.all()].filter(({ state }) => state === 'removed').map(({ id }) => id);
   }
 
-  /** Where that shard should be. */
   placement(group: string): Placement | undefined {
     return this.#shards.find(group);
   }
 
-  /** Where all shards should be, by name. */
   placements(): IterableIterator<Placement> {
     return this.#shards.all();
   }
@@ -222,7 +214,7 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     this.#shards.bootstrap(shards, initialMembers, index);
   }
 
-  /** What a node has to know to take part, as of that index. If the reply is lost, the same one is given again later. */
+  /** Returns what a joining node must know as of `index`. If the response is lost, a retry gets the same response. */
   #joinResponse({ cluster, shards, initialMembers }: ClusterInfo, index: number): unknown {
     return [
       cluster,

@@ -1,6 +1,6 @@
 /**
- * The members of the cluster. A name belongs to one data folder for ever, even after its node was removed. If a node that lost its data came back under its old
- * name, without knowing how it has voted, the cluster could split.
+ * The members of the cluster. A node ID belongs permanently to one data directory, even after the node is removed. If a
+ * node that lost its data, and so its votes, returned under its old ID, the cluster could split.
  */
 import { isAddress } from '../../../protocol/address.js';
 import { encode } from '../../../protocol/codec.js';
@@ -20,23 +20,21 @@ import type { RowCodec } from '../stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
-/** A present or former member. */
 export interface Member {
   readonly id: string;
-  /** Where the node listens, host:port; '' when it was removed. Another node may listen there by now: nodes identify themselves when they answer. */
+  /** `host:port`, or '' once removed. Another node may listen there by now, so nodes identify themselves on connect. */
   readonly address: string;
-  /** Drawn when the data folder was made. */
+  /** A random ID that is generated with the node's data directory. */
   readonly incarnation: string;
   readonly state: MembershipState;
-  /** Index of the entry that last made the node a member. It changes when the node joins again after it was told to leave. */
+  /** Index of the entry that last made the node a member. It changes if a leaving node rejoins. */
   readonly since: number;
 }
 
-/** Limits. Tests may set lower ones. */
 export interface MemberLimits {
-  /** Most present members; beyond that, MEMBER_LIMIT. */
+  /** Maximum number of current members. Further joins fail with `MEMBER_LIMIT`. */
   readonly members_max: number;
-  /** Most names, including those of removed members; beyond that, MEMBER_LIMIT for new names. Nodes with known names can still leave and join again. */
+  /** Maximum number of node IDs, including removed members. Beyond it, only nodes with known IDs can join. */
   readonly names_max: number;
 }
 
@@ -58,44 +56,40 @@ export const MEMBER_ROW: RowCodec<string, Member> = {
 
 export class MemberTable {
   readonly #rows: Table<string, Member>;
-  /** Derived from the rows: the present members. */
   readonly #active: SortedIndex<string, Member> = createIndex(compareStrings);
   readonly #onChange: (index: number) => void;
   readonly #limits: MemberLimits;
 
-  /** `changed` is called with the index of each entry that changes a member. */
+  /** `onChange` is called with the index of each log entry that changes a member. */
   constructor(tables: Tables, onChange: (index: number) => void, limits: MemberLimits = MEMBER_LIMITS) {
     this.#rows = tables.open('cluster.members', stringKey, MEMBER_ROW);
     this.#onChange = onChange;
     this.#limits = limits;
   }
 
-  /** Rebuilds the index after the rows were read back. */
   onRestored(): void {
     for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#active.put(id, member);
   }
 
-  /** The member with that name, even if it was removed. */
+  /** Also finds members that were removed. */
   find(id: string): Member | undefined {
     return this.#rows.get(id);
   }
 
-  /** The present members by id, including those that are leaving. */
+  /** Yields the current members, including those that are leaving, ordered by ID. */
   *current(): IterableIterator<Member> {
     for (const [, member] of this.#active.scan()) yield member;
   }
 
-  /** All present and former members. */
   *all(): IterableIterator<Member> {
     for (const [, member] of this.#rows.scan()) yield member;
   }
 
-  /** Adds the first members to an empty cluster. */
   bootstrap(nodes: readonly JoiningNode[], index: number): void {
     for (const node of nodes) this.#admit(node, index);
   }
 
-  /** Makes a node a member, keeps a leaving one, or changes its address. Returns a refusal, or undefined when it is done. */
+  /** Adds a node, cancels its removal or changes its address. Returns a rejection, or undefined on success. */
   join(node: JoiningNode, index: number): Outcome | undefined {
     const [id, address] = node;
     const existing = this.#rows.get(id);
@@ -106,7 +100,7 @@ export class MemberTable {
     return undefined;
   }
 
-  /** Records the new address of a member, even of a leaving one. The result is false for any other node. */
+  /** Records the new address of a member, even a leaving one. The result is false if the node is not a member. */
   changeAddress(node: JoiningNode, index: number): Outcome {
     const [id, address] = node;
     const existing = this.#rows.get(id);
@@ -118,8 +112,8 @@ export class MemberTable {
   }
 
   /**
-   * Tells a member to leave. Returns a refusal, or undefined when it is done. It does not check whether the others can go on without the member: the rows do
-   * not tell which nodes are up, and its replicas move away by changes of configuration, each of which needs a majority anyway.
+   * Marks a member as leaving, or returns a rejection. It does not check that a quorum remains: the rows do not show
+   * which nodes are up, and each configuration change that moves a replica away needs a majority anyway.
    */
   leave(id: string, index: number): Outcome | undefined {
     const existing = this.#rows.get(id);
@@ -133,7 +127,7 @@ export class MemberTable {
     return undefined;
   }
 
-  /** Removes a leaving member. `since` has to be the entry that made it a member. */
+  /** Removes a leaving member, provided that `since` is the index of the entry that last made it a member. */
   remove(id: string, since: number, index: number): void {
     const existing = this.#rows.get(id);
     if (existing?.state === 'leaving' && existing.since === since)

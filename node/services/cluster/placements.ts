@@ -1,6 +1,6 @@
 /**
- * Where the replicas of each shard should be. Which members vote in a shard now is told by its own Raft configuration. That is changed step by step until it
- * matches; then the placement is settled.
+ * The target replicas of each shard. A shard's current voters are in its own Raft configuration, which is changed step
+ * by step until it matches the target. The placement is then marked as settled.
  */
 import { flag, list, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -11,16 +11,15 @@ import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
-/** Where a shard should be. */
 export interface Placement {
   readonly group: string;
-  /** Ids of the members that should have a replica, sorted; at least one. */
+  /** Sorted IDs of the members that should have a replica. Never empty. */
   readonly replicas: readonly string[];
-  /** The replica that should lead when it can, or ''. */
+  /** The preferred leader, or ''. */
   readonly leader: string;
-  /** Counts from 1, and rises whenever replicas or leader change: a move that was planned for an older epoch has no effect. */
+  /** Starts at 1 and increases when the replicas or the leader change. A move planned for an older epoch is ignored. */
   readonly epoch: number;
-  /** True when the group's configuration consists of these replicas. */
+  /** True if the shard's Raft configuration matches `replicas`. */
   readonly settled: boolean;
 }
 
@@ -38,34 +37,31 @@ export class PlacementTable {
   readonly #rows: Table<string, Placement>;
   readonly #onChange: (index: number) => void;
 
-  /** `changed` is called with the index of each entry that changes a placement. */
+  /** `onChange` is called with the index of each log entry that changes a placement. */
   constructor(tables: Tables, onChange: (index: number) => void) {
     this.#rows = tables.open('cluster.shards', stringKey, PLACEMENT_ROW);
     this.#onChange = onChange;
   }
 
-  /** The placement of a shard; undefined when there is no such shard. */
   find(group: string): Placement | undefined {
     return this.#rows.get(group);
   }
 
-  /** All placements, by the names of the shards. */
+  /** Yields all placements, ordered by shard name. */
   *all(): IterableIterator<Placement> {
     for (const [, placement] of this.#rows.scan()) yield placement;
   }
 
-  /** True while some shard should have a replica on that node. */
   hasReplicaOn(node: string): boolean {
     return [...this.all()].some(({ replicas }) => replicas.includes(node));
   }
 
-  /** Places all shards on the first members. */
   bootstrap(shards: number, replicas: readonly string[], index: number): void {
     for (const group of shardGroupNames(shards))
       this.#put({ group, replicas, leader: '', epoch: 1, settled: true }, index);
   }
 
-  /** Changes where a shard should be, if the move was planned for the present epoch. `mayTake`: true for nodes that may get a new replica. */
+  /** Applies a move if it was planned for the current epoch. `canHost` is true for nodes that can get a new replica. */
   place([group, epoch, nodes, leader]: ShardMove, canHost: (node: string) => boolean, index: number): void {
     const current = this.#rows.get(group);
     if (current?.epoch !== epoch) return;
@@ -78,7 +74,7 @@ export class PlacementTable {
     this.#put({ group, replicas, leader, epoch: epoch + 1, settled: hasSameReplicas && current.settled }, index);
   }
 
-  /** The shard has the replicas that were wanted at that epoch. */
+  /** Records that the shard has reached the target replicas of the given epoch. */
   settle(group: string, epoch: number, index: number): void {
     const current = this.#rows.get(group);
     if (current?.epoch === epoch && !current.settled) this.#put({ ...current, settled: true }, index);

@@ -1,6 +1,6 @@
 /**
- * The names and versions of files. Their bytes are stored beside the log (node/files); here is only which nodes have them. Every change is one entry, so a
- * reader sees a file either before or after it, and every visible version has all its bytes on a majority of the members.
+ * The names and versions of files. Contents are stored outside the Raft log; this service records which nodes have
+ * them. Each change is one atomic log entry, and the contents of every visible version are on a quorum of members.
  */
 
 import { encode } from '../../../protocol/codec.js';
@@ -44,15 +44,14 @@ import {
   type VersionRow,
 } from './rows.js';
 
-/** Limits. Tests may set lower ones. */
 export interface FileLimits {
   readonly files_max: number;
   readonly versions_max: number;
-  /** Versions with a content type or metadata. */
+  /** Maximum number of file versions that have a content type or metadata. */
   readonly described_max: number;
-  /** How long a removed file can be restored, ms, including time in which the cluster does not run. */
+  /** How long a deleted file can be restored, including cluster downtime. */
   readonly removed_ms: number;
-  /** How long before a `file.put` the bytes may have been sent, in cluster time, ms. */
+  /** Maximum cluster time between the upload of a file's contents and its `file.put`. */
   readonly staged_ms: number;
 }
 
@@ -64,14 +63,14 @@ export const FILE_LIMITS: FileLimits = {
   staged_ms: FILE_SERVICE.limits.staged_ms_max.value,
 };
 
-/** Bytes of paths and node names after which a `file.list` page ends. Fenced reads in old logs depend on it. */
+/** A `file.list` page ends after this many bytes of paths and node IDs. Fenced reads in old logs depend on it. */
 const LIST_BYTES_MAX = 700_000;
-/** An entry comes at least this often, as a share of the time in which a file has to be put. */
+/** The longest time without a log entry, as a fraction of the time limit for committing an upload. */
 const IDLE_FRACTION = 1 / 4;
-/** Most removed files that are forgotten before one entry; the others are forgotten before the next. */
+/** Maximum number of deleted files that are purged per log entry. The rest are purged with the next entry. */
 const PURGES_PER_ENTRY_MAX = 1000;
 
-/** Files that the dashboard shows, and the number of last changes among which they are looked for. */
+/** The dashboard shows up to this many files, which are taken from the last `RECENT_CHANGES_MAX` changes. */
 const RECENT_FILES_MAX = 8;
 const RECENT_CHANGES_MAX = 64;
 
@@ -81,10 +80,10 @@ const LAST_CHANGE_KEY = 'last';
 
 const BY_PURGE_TIME = tupleKey('number', 'string').compare;
 
-/** Called with each version that is forgotten. Its bytes need not be kept any more. */
+/** Called for each file version that is permanently deleted, so that its contents can be freed. */
 export type OnVersionDeleted = (version: VersionRow) => void;
 
-/** The part of the cluster map that decides where the copies of a file must be. */
+/** The part of the cluster map that determines where the copies of a file must be. */
 export interface ReplicationPolicy {
   readonly replicas: number;
   readonly zoneOf: ZoneLookup;
@@ -93,7 +92,7 @@ export interface ReplicationPolicy {
 /** The copies that a file needs before it is committed. */
 export interface CopyQuorum {
   readonly nodes: number;
-  /** The number of zones that the nodes must span; 1 if zones do not matter. */
+  /** The number of zones that the nodes must span, or 1 if zones do not matter. */
   readonly zones: number;
   isMetBy(holders: readonly string[]): boolean;
 }
@@ -101,16 +100,15 @@ export interface CopyQuorum {
 export class FileService implements Service<typeof FILE_SERVICE> {
   readonly declaration = FILE_SERVICE;
   readonly #rows: Table<string, FileRow>;
-  /** `last` -> number of the last change. */
+  /** Has one row, `last`: the number of the last change to any file. */
   readonly #changes: Table<string, number>;
-  /** What each node has reported, by its name. */
+  /** Node ID -> the node's last report of which file versions it has on disk. */
   readonly #reports: Table<string, ContentsReport>;
-  /** By number of the version, of those that somebody has described. */
+  /** Version number -> content type and metadata, for the versions that have any. */
   readonly #descriptions: Table<number, FileDescription>;
-  // The following fields are derived from the rows.
-  /** Number of each version -> path of its file. */
+  // The next three fields are derived from the rows.
   readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
-  /** (date at which it is forgotten, path) of each removed file. */
+  /** (wall-clock time at which it is purged, path) of each deleted file. */
   readonly #purgeQueue: SortedIndex<readonly [number, string], null> = createIndex(BY_PURGE_TIME);
   #chunkCount = 0;
   readonly #members: () => Iterable<Member>;
@@ -139,7 +137,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     'file.versions': (argument, _request, { date }) => this.#listVersions(argument, date),
   };
 
-  /** `members`: the present members, including those that are leaving. */
+  /** `members` returns the current members, including those that are leaving. */
   constructor(
     tables: Tables,
     members: () => Iterable<Member>,
@@ -165,19 +163,18 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     }
   }
 
-  // ---- for the nodes that store the bytes
+  // ---- queries for the chunk storage of nodes
 
-  /** Chunks of all versions. A chunk that several versions have counts several times. */
+  /** Total number of chunks in all file versions. A chunk that several versions share counts once for each. */
   get totalChunks(): number {
     return this.#chunkCount;
   }
 
-  /** Number of the last change. */
   get lastChange(): number {
     return this.#changes.get(LAST_CHANGE_KEY) ?? 0;
   }
 
-  /** The stored versions with greater numbers than that, oldest first. */
+  /** Yields the retained file versions whose numbers are greater than `number`, oldest first. */
   *versionsAfter(number: number): IterableIterator<VersionRow> {
     for (const [next] of this.#pathByVersion.scan(number + 1)) {
       const version = this.findVersion(next);
@@ -185,47 +182,44 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     }
   }
 
-  /** The version with that number, if it is still stored. */
   findVersion(number: number): VersionRow | undefined {
     return this.#rows.get(this.#pathByVersion.get(number) ?? '')?.versions.find((version) => version.number === number);
   }
 
-  /** The next file behind that path, including files that were removed lately. */
+  /** Returns the next file in path order, including deleted files that can still be restored. */
   fileAfter(after: string): [path: string, file: FileRow] | undefined {
     for (const [path, file] of this.#rows.scan(after)) if (path !== after) return [path, file];
     return undefined;
   }
 
-  /** The newest version of a file; undefined when there is none. */
+  /** Returns the newest version of a file, or undefined if the file does not exist or was deleted. */
   newest(path: string): VersionRow | undefined {
     return this.#findExisting(path)?.versions[0];
   }
 
-  /** The stored versions of a file, also of one that was removed lately; undefined when there is none. */
+  /** Returns the retained versions of a file, even of a deleted file that can still be restored. */
   versionsOf(path: string): readonly VersionRow[] | undefined {
     return this.#rows.get(path)?.versions;
   }
 
-  /** What the node has reported last about its bytes. */
   reportOf(node: string): ContentsReport | undefined {
     return this.#reports.get(node);
   }
 
-  /** True when the node has reported that it has all bytes of the version. */
+  /** True if the node is known to have the complete contents of the file version. */
   hasContents(node: string, { number, nodes }: VersionRow): boolean {
     const report = this.#reports.get(node);
     if (report !== undefined && number <= report.upTo) return !report.missing.has(number);
     return nodes.split(' ').includes(node);
   }
 
-  /** The members that have reported to have all bytes of a version. */
   nodesWith(version: VersionRow): string[] {
     const nodes: string[] = [];
     for (const { id } of this.#members()) if (this.hasContents(id, version)) nodes.push(id);
     return nodes;
   }
 
-  /** Without zones this is a majority of `members`, as in release 0.2.0. Zones exist only after the switch to RULES_V4. */
+  /** Without zones this is a majority of `members`, as in release 0.2.0. Zones exist only from `RULES_V4` on. */
   quorumOf(members: readonly string[]): CopyQuorum {
     const { replicas, zoneOf } = this.#replication;
     const quorum = fileQuorumOf(members, zoneOf, replicas);
@@ -233,7 +227,6 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return { nodes: quorum.nodes, zones, isMetBy: (holders) => isFileQuorum(holders, zoneOf, quorum) };
   }
 
-  /** The files that were changed last, newest first, for people who watch. */
   recentFiles(): RecentFile[] {
     const files: RecentFile[] = [];
     const { lastChange } = this;
@@ -326,7 +319,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return result(TRUE_VALUE);
   }
 
-  /** Why nothing can be written to that path; undefined when it is possible. */
+  /** Returns a rejection, or undefined if the path can be written. */
   #checkWritable(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
     const problem = findPathProblem(path);
     if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
@@ -363,7 +356,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return versionResult(newest.number);
   }
 
-  /** Removes a file; its versions can still be read for a while. Returns the number of the removal. */
+  /** Deletes a file, but retains its versions for `removed_ms`. Returns the change number of the deletion. */
   #markDeleted(path: string, row: FileRow, { date }: Position): number {
     const removed = this.#nextChangeNumber();
     this.#rows.put(path, { ...row, removed, removedAt: date });
@@ -371,7 +364,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return removed;
   }
 
-  /** A new version with the same bytes. */
+  /** Creates a new file version with the same contents and description. */
   #copyVersion(version: VersionRow, { date: createdAt }: Position): VersionRow {
     const number = this.#nextChangeNumber();
     this.#setDescription(number, this.#descriptionOf(version.number));
@@ -424,7 +417,6 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return [found.number, hashToBuffer(root), size, sha256Of(found), state, age_ms, nodes, this.#membersExcept(nodes)];
   }
 
-  /** The members that are not among `nodes`. */
   #membersExcept(nodes: readonly string[]): string[] {
     return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
@@ -455,7 +447,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return result(encode(rows));
   }
 
-  // ---- time
+  // ---- timed work
 
   advance({ date }: Position): void {
     for (let i = 0; i < PURGES_PER_ENTRY_MAX; i++) {
@@ -470,7 +462,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     }
   }
 
-  /** Nodes date the bytes that they are sent by the last entry. Without entries for a long time, new bytes would look old. */
+  /** Nodes stamp uploaded chunks with the last entry's time, so after a long idle period new chunks would look old. */
   get idle_ms_max(): number {
     return this.#limits.staged_ms * IDLE_FRACTION;
   }
@@ -484,7 +476,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
   }
 }
 
-/** Number of chunks of a file, its index among them. */
+/** Returns the number of chunks of a file, including the index chunk of a file that has several. */
 function countChunks(size: number): number {
   const chunks = Math.ceil(size / CHUNK_BYTES);
   return chunks > 1 ? chunks + 1 : chunks;

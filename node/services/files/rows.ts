@@ -1,4 +1,4 @@
-/** The rows of files. Hashes are strings with one character a byte: there are many of them, and Buffers take three times the memory. */
+/** The rows of the file service. Hashes are Latin-1 strings, because Buffers would take three times the memory. */
 import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/services/files.js';
@@ -6,40 +6,38 @@ import { plainRow, type RowCodec } from '../stored-table.js';
 
 /** A version of a file. Never changed in place. */
 export interface VersionRow {
-  /** Number of the change that made the version. */
+  /** The cluster-wide number of the change that created the version. */
   readonly number: number;
   readonly size: number;
-  /** Date at which the version was made, ms. */
+  /** The Raft group's wall-clock time at which the version was created, in ms. */
   readonly createdAt: number;
-  /** Members that had all bytes when the version was made, separated by spaces. */
+  /** Space-separated IDs of the members that had the complete contents when the version was created. */
   readonly nodes: string;
   readonly root: string;
-  /** '' when the root is the SHA-256 of the file already. */
+  /** The SHA-256 of the contents, or '' if `root` already is that hash. */
   readonly sha256: string;
-  /** The state with which a hash over all bytes can be continued; '' when the client did not give it. */
+  /** The saved SHA-256 state from which an append resumes hashing, or '' if the client did not send it. */
   readonly hashState: string;
 }
 
-/** A file, or one that was removed lately. */
+/** A file, or a deleted file that can still be restored. */
 export interface FileRow {
-  /** Newest first. */
+  /** Ordered from newest to oldest. */
   readonly versions: readonly VersionRow[];
-  /** Number of the change that removed the file; 0: the file exists. */
+  /** The number of the change that deleted the file, or 0 if the file exists. */
   readonly removed: number;
-  /** Date of the removal, ms. */
+  /** The Raft group's wall-clock time at which the file was deleted, in ms. */
   readonly removedAt: number;
 }
 
-/** What a node has reported about the bytes on its disk: it has those of all versions up to `upTo`, except the `missing` ones. */
+/** A node's report that it has the contents of all file versions up to `upTo` on disk, except those in `missing`. */
 export interface ContentsReport {
   readonly upTo: number;
   readonly missing: ReadonlySet<number>;
 }
 
-/** Converts a hash to the form that rows use. */
 export const hashToString = (hash: Buffer): string => hash.toString('latin1');
 
-/** Converts it back. */
 export const hashToBuffer = (hash: string): Buffer => Buffer.from(hash, 'latin1');
 
 const NODES = text(LIMITS.members_max * (LIMITS.id_length_max + 1));
@@ -89,7 +87,6 @@ export const CONTENTS_REPORT_ROW: RowCodec<string, ContentsReport> = {
   },
 };
 
-/** Content type and metadata of a version. */
 export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
 
 export const DESCRIPTION_ROW: RowCodec<unknown, FileDescription> = { ...plainRow(FILE_DESCRIPTION), since: 4 };

@@ -1,4 +1,4 @@
-/** The commands that request locks: acquire and convert. */
+/** Handles the commands that request locks: `lock.acquire` and `lock.convert`. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { type Command, type Outcome, rejection, result, TOO_MANY_PENDING } from '../machine.js';
 import { RULES_V4 } from '../rules.js';
@@ -21,7 +21,7 @@ import {
 import type { LockState } from './state.js';
 import { encodeGrant } from './wire.js';
 
-/** Deadlocks that one command resolves by failing the youngest request. Each takes a search of the whole wait graph. */
+/** Maximum deadlocks that a command resolves one victim at a time. Each costs a search of the wait-for graph. */
 const DEADLOCK_VICTIMS_MAX = 16;
 
 export class AcquireHandler {
@@ -39,7 +39,7 @@ export class AcquireHandler {
     this.#limits = limits;
   }
 
-  /** `lock.acquire`: grants all of the locks or none; at once, or later if the command may wait. */
+  /** Grants all requested locks or none. If they are unavailable and `wait_ms` > 0, the command waits for them. */
   acquire(command: Command, argument: ArgumentOf<'lock.acquire'>, context: ApplyContext): Outcome {
     const [ownerNumber, locks, wait_ms, hold_ms, delay_ms, birthIndex, note] = argument;
     const { index } = context.at;
@@ -61,13 +61,13 @@ export class AcquireHandler {
           ),
         );
       }
-      // `wrongIn` has checked the mode.
+      // `validateLocks` has already checked that `mode` is a valid lock mode.
       addItem(request, lock, mode as Mode, hold?.mode);
     }
     return this.#grantOrWait(request, birthIndex, wait_ms, context);
   }
 
-  /** `lock.convert`: a weaker mode at once; a stronger one at once, or later if the command may wait. */
+  /** Changes the mode of a held lock. A downgrade is immediate, and an upgrade can wait for up to `wait_ms`. */
   convert(command: Command, argument: ArgumentOf<'lock.convert'>, context: ApplyContext): Outcome {
     const [ownerNumber, name, mode, wait_ms, birthIndex] = argument;
     const { index } = context.at;
@@ -77,7 +77,7 @@ export class AcquireHandler {
     const hold = findHold(lock, owner);
     if (hold === undefined) return this.#rejections.notHolder(name);
     if (hold.mode > mode) {
-      // The lock was granted in this very entry: its token cannot rise again, and the owner cannot know yet that it holds the lock.
+      // If this log entry granted the lock, its token cannot rise again, and the owner cannot know of the grant yet.
       if (lock.token === index) return this.#rejections.notHolder(name);
       this.#grantRules.downgrade(hold, mode, context);
       this.#grantRules.serveWaiters(context);
@@ -96,7 +96,7 @@ export class AcquireHandler {
       if (birthIndex > 0) this.#state.lowerBirthIndex(owner, birthIndex);
       const outcome = this.#grantRules.grant(request, context);
       this.#counts.recordAcquire(request, 'granted');
-      // A conversion overtakes waiting requests. So other requests of this owner may have become part of a deadlock.
+      // A conversion overtakes waiting requests, so this owner's other requests may now be part of a deadlock.
       if (owner.requests.length > 0) this.#breakDeadlocks(owner, context);
       return outcome;
     }
@@ -117,12 +117,12 @@ export class AcquireHandler {
     return outcome;
   }
 
-  /** While the owner is part of a deadlock, fails the youngest request in it. */
+  /** While the owner is part of a deadlock cycle, fails the request of the youngest owner in that cycle. */
   #breakDeadlocks(owner: LockOwner, context: ApplyContext): void {
     for (let brokenCount = 0; owner.requests.length > 0; brokenCount++) {
       const cycle = findCycle(owner, () => this.#counts.deadlockSearchSteps++);
       if (cycle === undefined) return;
-      // All new cycles pass through the owner, so failing its requests ends them all without further searches.
+      // Every new deadlock cycle includes this owner, so failing all its requests breaks them without more searches.
       const shouldFailAll = brokenCount === DEADLOCK_VICTIMS_MAX && context.at.rules >= RULES_V4;
       const victims = shouldFailAll ? [...owner.requests] : [cycle.victim];
       const outcome = this.#rejections.deadlock({
@@ -184,7 +184,7 @@ function lockLimitError(message: string): Outcome {
   return rejection('LOCK_LIMIT', message);
 }
 
-/** What is wrong with the requested locks. */
+/** Returns an error message if the list of requested locks is invalid. */
 function validateLocks(locks: readonly (readonly [string, number])[]): string | undefined {
   if (locks.length === 0) return 'acquire needs at least one lock';
   for (let i = 0; i < locks.length; i++) {
@@ -197,12 +197,11 @@ function validateLocks(locks: readonly (readonly [string, number])[]): string | 
   return undefined;
 }
 
-/** The fields in which an acquire and a conversion differ. */
+/** The request fields in which `lock.acquire` and `lock.convert` differ. */
 type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note'>;
 
 const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '' };
 
-/** The request of a command, without any locks yet. */
 function createRequest(
   { session, lane }: Command,
   owner: LockOwner,
@@ -233,12 +232,11 @@ function addItem(request: LockRequest, lock: Lock, mode: Mode, heldMode: Mode | 
   request.items.push({ request, lock, mode, order, alreadyHeld: heldMode !== undefined && heldMode >= mode });
 }
 
-/** True for a lock that has no row. */
 function isUnused({ holds, queue, delayUntil }: Lock): boolean {
   return holds.length === 0 && queue === undefined && delayUntil === 0;
 }
 
-/** Finds two owners that share a lock and both want it exclusively: neither could ever get it. Returns the new item and the waiting one. */
+/** Finds two shared holders that both want exclusive mode, a certain deadlock. Returns [new item, waiting item]. */
 function findUpgradeConflict({ owner, items }: LockRequest): [RequestItem, RequestItem] | undefined {
   for (const item of items) {
     const { lock, mode } = item;

@@ -1,35 +1,30 @@
-/** Finds the locks that are waited for most, however many locks there are. */
+/** Finds the most contended locks in bounded memory, regardless of the number of locks. */
 
-/** Names that are counted. */
 const TRACKED_LOCKS_MAX = 64;
-/** Names that are reported. */
 export const REPORTED_LOCKS_MAX = 20;
 
-/** How long requests waited for a lock. */
 export interface ContendedLock {
   readonly lock: string;
-  /** Requests that waited for it. */
   readonly waits: number;
-  /** Their waiting times together, ms of cluster time. */
+  /** Total time that requests waited for the lock, in ms of cluster time. */
   readonly wait_ms: number;
 }
 
 /**
- * The space-saving count of Metwally, Agrawal and El Abbadi (2005), by time waited: a name that is not counted yet takes over the row with the least time, and
- * its numbers too. So a lock with long waits is always among the rows. Its numbers are never too low, and too high by at most those of the row that it took
- * over.
+ * The Space-Saving algorithm (Metwally, Agrawal and El Abbadi, 2005), weighted by wait time. An untracked lock replaces
+ * the row with the lowest wait time and inherits its counts, so a lock with long waits always has a row. A lock's
+ * counts are never too low, and are too high by at most the inherited counts.
  */
 export class ContentionTracker {
   readonly #rows = new Map<string, { waits: number; wait_ms: number }>();
 
-  /** A request has waited for the lock for that time. */
   recordWait(lock: string, ms: number): void {
     const row = this.#rows.get(lock) ?? this.#trackLock(lock);
     row.waits++;
     row.wait_ms += ms;
   }
 
-  /** The locks with the longest waiting times, the longest first. */
+  /** Returns the locks with the highest total wait time, in descending order. */
   mostContended(): ContendedLock[] {
     return this.#listTracked()
       .sort((a, b) => b.wait_ms - a.wait_ms || b.waits - a.waits)

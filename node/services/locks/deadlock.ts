@@ -1,34 +1,36 @@
 /**
- * Deadlocks: owners that wait for each other in a cycle. The entry that closes a cycle also finds it.
+ * Detects deadlocks: cycles of lock owners that wait for each other. The log entry that closes a cycle detects it.
  *
- * No graph is stored. A request waits for every other owner that holds one of its locks in a conflicting mode, and for every owner that is before it in a queue
- * with a conflicting request. All edges that a command adds begin or end at its owner, because its request comes last in each queue, or before all requests
- * that are no conversions. Granting a request adds no edge, because the requests behind it waited for its owner already. So a new cycle goes through the owner
- * of the command, and one search from there is enough.
+ * The wait-for graph is not stored. A request waits for every other owner that holds one of its locks in a conflicting
+ * mode, or has a conflicting request ahead of it in a wait queue. Every edge that a command adds starts or ends at the
+ * command's owner, because its request goes last in each queue, or ahead of all requests that are not conversions. A
+ * grant adds no edge, because the requests behind it already waited for its owner. So every new cycle includes the
+ * command's owner, and one search from that owner is enough.
  *
- * The search goes both ways at once, step by step: forward to the owners that this owner waits for, and back to those that wait for it. As soon as either
- * direction comes to an end, there is no cycle. So neither a lock with thousands of waiting requests nor an owner with thousands of holds makes the search long
- * by itself. If there is a cycle, the search forward finds a shortest one.
+ * The search alternates between two directions: forward to the owners that this owner waits for, and backward to the
+ * owners that wait for it. If either direction runs out of edges, there is no cycle. So neither a lock with thousands
+ * of waiters nor an owner with thousands of holds is enough to make the search long. If there is a cycle, the forward
+ * search finds a shortest one.
  */
 import { getOrInsert } from '../../../protocol/maps.js';
 import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
 import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from './rows.js';
 
-/** The owner of `item` has to wait for the owner `to`, which holds the lock in mode `held`, or (0) is before it in the queue. */
+/** The owner of `item` waits for `blocker`, which holds the lock in `heldMode`, or is ahead in the queue (mode 0). */
 export interface WaitEdge {
   readonly item: RequestItem;
   readonly blocker: LockOwner;
   readonly heldMode: Mode | 0;
 }
 
-/** A cycle: each edge leads to the owner of the next edge's request. */
+/** A cycle in the wait-for graph. The blocker of each edge owns the request of the next edge. */
 export interface DeadlockCycle {
   readonly edges: readonly WaitEdge[];
-  /** The waiting request of the youngest owner in the cycle. */
+  /** The request to fail: the waiting request of the youngest owner in the deadlock cycle. */
   readonly victim: LockRequest;
 }
 
-/** A shortest cycle through the owner, if there is one. `step` is called for each step of the search. */
+/** Returns a shortest deadlock cycle that includes `owner`, if any. Calls `onStep` for each search step. */
 export function findCycle(owner: LockOwner, onStep: () => void): DeadlockCycle | undefined {
   if (!couldBeWaitedFor(owner)) return undefined;
   const forward = searchCycle(owner, outgoingEdges, (edge) => edge.blocker);
@@ -48,12 +50,12 @@ export function findCycle(owner: LockOwner, onStep: () => void): DeadlockCycle |
   }
 }
 
-/** False for an owner that holds nothing and is last in its queue, as most owners are that begin to wait. */
+/** False if the owner holds no lock and has only its new, last-in-queue request. That is the common case. */
 function couldBeWaitedFor({ firstHold, requests }: LockOwner): boolean {
   return firstHold !== undefined || requests.length > 1;
 }
 
-/** The request of the youngest owner. Several owners may have been given the same birth. */
+/** Returns the youngest owner's request. Owners can share a birth index, so session and owner number break ties. */
 function chooseVictim(edges: readonly WaitEdge[]): LockRequest {
   const requests = edges.map(({ item }) => item.request);
   return requests.reduce((a, b) => {
@@ -65,13 +67,13 @@ function chooseVictim(edges: readonly WaitEdge[]): LockRequest {
 
 type EdgeIterator = (owner: LockOwner, visited: VisitedSet) => Generator<WaitEdge | undefined>;
 
-/** Breadth-first search from `start`: the path back to `start`, or undefined. Yields at each step. */
+/** Breadth-first search for a path from `start` back to `start`. Yields after each step. */
 function* searchCycle(
   start: LockOwner,
   edgesOf: EdgeIterator,
   nextOwnerOf: (edge: WaitEdge) => LockOwner,
 ): Generator<undefined, WaitEdge[] | undefined> {
-  // An owner skips edges to itself. What `start` has looked at, other owners have to look at again: the edge back to `start` may be there.
+  // `start` skips edges to itself, so other owners must revisit what it has visited: an edge to `start` may be there.
   const visitedByStart = new VisitedSet();
   const visitedByOthers = new VisitedSet();
   const owners = [start];
@@ -96,18 +98,18 @@ function* searchCycle(
   return undefined;
 }
 
-/** What a search has looked at already for each lock. */
+/** The holders and wait queue items of each lock that a deadlock search has already visited. */
 class VisitedSet {
   readonly #locksWithVisitedHolders = new Set<Lock>();
   readonly #visitedWaiters = new Map<Lock, Record<Mode, number>>();
 
-  /** True on the first call for a lock: its holders have not been looked at. */
+  /** Marks the lock's holders as visited. Returns false if they already were. */
   visitHolders(lock: Lock): boolean {
     const { size } = this.#locksWithVisitedHolders;
     return this.#locksWithVisitedHolders.add(lock).size > size;
   }
 
-  /** Returns how many items of one mode were looked at, from one end of the lock's queue, and notes that `count` of them are now. */
+  /** Marks `count` waiters of `mode` as visited, from one end of the wait queue. Returns the previous count. */
   visitWaiters(lock: Lock, mode: Mode, count: number): number {
     const counts = getOrInsert(this.#visitedWaiters, lock, () => ({ 1: 0, 2: 0, 3: 0 }));
     const previous = counts[mode];
@@ -116,7 +118,7 @@ class VisitedSet {
   }
 }
 
-/** Edges to the owners that `owner` waits for, by request, lock, holder and place. Yields undefined for a step without an edge. */
+/** Yields edges to the owners that `owner` waits for, in a fixed order, and undefined for a step without an edge. */
 function* outgoingEdges(owner: LockOwner, visited: VisitedSet): Generator<WaitEdge | undefined> {
   for (const { items } of owner.requests) {
     for (const item of items) {
@@ -137,7 +139,6 @@ function* outgoingEdges(owner: LockOwner, visited: VisitedSet): Generator<WaitEd
   }
 }
 
-/** Edges from the owners that wait for `to`. */
 function* incomingEdges(blocker: LockOwner, visited: VisitedSet): Generator<WaitEdge | undefined> {
   for (let hold = blocker.firstHold; hold !== undefined; hold = hold.next) {
     yield undefined;
@@ -151,7 +152,7 @@ function* incomingEdges(blocker: LockOwner, visited: VisitedSet): Generator<Wait
   }
 }
 
-/** Edges from owners behind `order` in the lock's queue whose request conflicts with that mode. */
+/** Yields edges from the owners whose requests are after `order` in the lock's wait queue and conflict with `mode`. */
 function* edgesFromWaiters(
   blocker: LockOwner,
   lock: Lock,

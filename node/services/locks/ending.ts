@@ -1,4 +1,4 @@
-/** How holds and requests end: released, revoked, timed out, or with their sessions. */
+/** Ends lock holds and requests on release, revocation, timeout or the end of their session. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
 import { type Command, type Outcome, rejection, result } from '../machine.js';
@@ -26,7 +26,7 @@ export class ReleaseHandler {
     this.#counts = counts;
   }
 
-  /** `lock.release`: releases one or several acquires of a lock, or all of them. Answers how many are left, with the token of the hold. */
+  /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
   release({ session }: Command, argument: ArgumentOf<'lock.release'>, context: ApplyContext): Outcome {
     const [ownerNumber, name, token, times] = argument;
     const lock = this.#state.locks.get(name);
@@ -46,7 +46,7 @@ export class ReleaseHandler {
     return result(encodeIntegers([hold.mode, remaining, currentToken]));
   }
 
-  /** `lock.revoke`: takes the lock from all its holders, at once or after a while. In the second case they are asked to release it first. */
+  /** Revokes all holds of a lock. If `after_ms` > 0, the holders are notified and have that long to release it. */
   revoke([name, after_ms]: ArgumentOf<'lock.revoke'>, context: ApplyContext): Outcome {
     const lock = this.#state.locks.get(name);
     if (lock === undefined) return result(encodeIntegers([0, 0]));
@@ -60,7 +60,7 @@ export class ReleaseHandler {
     return result(encodeIntegers([after_ms === 0 && holds.length > 0 ? token : 0, holds.length]));
   }
 
-  /** Revokes a hold whose user has lost the permission. Its delay applies, because the holder may still be at work. */
+  /** Revokes a hold whose user lost the permission. The lock delay applies because the holder may still be running. */
   revokeUnauthorized(hold: Hold, context: ApplyContext): void {
     const { lock, owner, delay_ms } = hold;
     this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
@@ -71,7 +71,6 @@ export class ReleaseHandler {
     this.#events.deliver(context.effects);
   }
 
-  /** Handles what has become due by the passing of time. */
   handleDeadline(due: LockDeadline, context: ApplyContext): void {
     switch (due.kind) {
       case 'end':
@@ -92,7 +91,7 @@ export class ReleaseHandler {
     }
   }
 
-  /** Ends sessions: first removes all their requests, then their holds. So none of them is granted anything any more. */
+  /** Removes all requests of the sessions before their holds, so that no ending session is granted a freed lock. */
   endSessions(sessions: readonly number[], context: ApplyContext): void {
     const { time } = context.at;
     for (const session of sessions) {

@@ -1,4 +1,4 @@
-/** The rules of granting and ending holds, and of serving the queues after either. */
+/** The rules for granting and ending lock holds, and for serving the wait queues afterwards. */
 import { type Effects, type Outcome, PENDING, type Position, result, TOO_MANY_UNCONFIRMED } from '../machine.js';
 import type { LockCounts } from './counts.js';
 import { EXCLUSIVE, type Mode } from './modes.js';
@@ -16,20 +16,19 @@ import {
 import type { LockState } from './state.js';
 import { encodeGrant, encodeGrants } from './wire.js';
 
-/** The entry that is being applied. */
+/** The position of the log entry being applied, and the side effects that are available to it. */
 export interface ApplyContext {
   readonly at: Position;
   readonly effects: Effects;
 }
 
-/** Grants and ends holds for all parts of the service. */
 export class GrantRules {
   readonly state: LockState;
   readonly #counts: LockCounts;
   readonly #rejections: LockRejections;
-  /** Locks whose queues have to be looked at, because a hold has ended or a request has left. */
+  /** Locks whose wait queues must be rechecked because a hold has ended or a request has been removed. */
   #locksToServe: Lock[] = [];
-  /** The request of the current command once it is in its queues, and its outcome. */
+  /** The request of the command being applied, while `wait` runs. Its outcome is returned instead of settled. */
   #currentRequest: LockRequest | undefined;
   #currentOutcome: Outcome = PENDING;
 
@@ -39,13 +38,12 @@ export class GrantRules {
     this.#rejections = rejections;
   }
 
-  /** True when the owner can have all locks of the request now. */
   canGrant({ items }: LockRequest): boolean {
     for (const item of items) if (!canGrantItem(item)) return false;
     return true;
   }
 
-  /** Grants all locks of a request. Returns the answer to its command. */
+  /** Grants all locks of a request, and returns the response to its command. */
   grant(request: LockRequest, { at }: ApplyContext): Outcome {
     for (const item of request.items) this.#grantItem(item, at);
     const [first] = request.items;
@@ -53,10 +51,7 @@ export class GrantRules {
     return result(encodeGrants(request.items, heldModeOf));
   }
 
-  /**
-   * Puts the request of the current command into its queues, then calls `settle`. That may already decide the outcome: breaking a deadlock fails the request,
-   * or lets it be granted.
-   */
+  /** Enqueues the current command's request, then calls `breakDeadlocks`, which can fail or grant it immediately. */
   wait(request: LockRequest, breakDeadlocks: () => void): Outcome {
     this.state.enqueue(request);
     this.#currentRequest = request;
@@ -66,13 +61,12 @@ export class GrantRules {
     return this.#currentOutcome;
   }
 
-  /** Removes a request from its queues, and answers it with that outcome. */
+  /** Removes a lock request from its wait queues and responds to it with `outcome`. */
   fail(request: LockRequest, outcome: Outcome, context: ApplyContext): void {
     this.removeRequest(request, context.at.time);
     this.#respond(request, outcome, context);
   }
 
-  /** Removes a request from its queues. */
   removeRequest(request: LockRequest, time: number): void {
     this.state.dequeue(request);
     this.#counts.recordWait(request, time);
@@ -80,11 +74,11 @@ export class GrantRules {
   }
 
   /**
-   * Ends a hold. Fails further requests of its owner that rely on it: an upgrade promises that the lock was held all the time.
+   * Ends a hold, and fails the owner's requests that rely on it, because an upgrade guarantees an uninterrupted hold.
    *
-   * A hold may end in the entry that granted it, for example when time has passed before the command of that entry. Another grant in the same entry could not
-   * raise the token, because a token is the index of its entry. So the lock gets a delay of one millisecond of cluster time: everything that is due by the time
-   * of this entry happens in it, and the next grant comes in a later one.
+   * A hold can end in the log entry that granted it, for example if the grant came from a deadline that passed before
+   * the entry's command. A token is the index of its entry, so a second grant in that entry could not raise the token.
+   * The lock therefore gets a delay of 1 ms of cluster time, which defers the next grant to a later entry.
    */
   endHold(hold: Hold, context: ApplyContext): void {
     const { lock, owner } = hold;
@@ -101,7 +95,6 @@ export class GrantRules {
     }
   }
 
-  /** Converts a hold to a weaker mode. */
   downgrade(hold: Hold, mode: Mode, context: ApplyContext): void {
     const { lock, owner } = hold;
     const wasExclusive = hold.mode === EXCLUSIVE;
@@ -114,16 +107,15 @@ export class GrantRules {
     }
   }
 
-  /** The delay of a lock is over. */
   endDelay(lock: Lock): void {
     this.state.setDelay(lock, 0);
     this.#markForServing(lock);
   }
 
-  /** Serves the queues of all locks where a hold has ended or a request has left. Called after each event. */
+  /** Grants waiting requests on all locks that lost a hold or a waiter. Must be called after each such change. */
   serveWaiters(context: ApplyContext): void {
     if (this.#locksToServe.length === 0) return;
-    // A request that is served or fails may touch further locks.
+    // Granting or failing a request can append more locks to this list.
     for (let i = 0; i < this.#locksToServe.length; i++) {
       const lock = this.#locksToServe[i] as Lock;
       lock.needsServing = false;
@@ -133,8 +125,8 @@ export class GrantRules {
   }
 
   /**
-   * Tries the requests of a queue that could be next: those before the first exclusive one, then that one. While the lock is held exclusively, only further
-   * requests of its owner. False when none was served.
+   * Tries the requests ahead of the first exclusive request, then that request. If the lock is held exclusively, tries
+   * only the holder's other requests. Returns true if any request was served.
    */
   #serveQueueFront(lock: Lock, queue: LockWaitQueue<RequestItem>, context: ApplyContext): boolean {
     const { strongHold } = lock;
@@ -151,14 +143,14 @@ export class GrantRules {
     return served;
   }
 
-  /** Grants a request if it can have all its locks. Earlier requests of the same owner are granted first, because their settings decide about a new hold. */
+  /** Grants a request if possible, after its owner's earlier requests, because their options define a new hold. */
   #tryToServe(request: LockRequest, context: ApplyContext): boolean {
     this.#counts.grantChecks++;
     if (!this.canGrant(request)) return false;
     for (const earlier of request.owner.requests) {
       if (earlier.logIndex < request.logIndex && this.canGrant(earlier)) this.#grantWaiting(earlier, context);
     }
-    // The loop may have answered this request already, through a request that came before it.
+    // The loop above may have completed this request already, as a side effect of an earlier request.
     if (request.owner.requests.includes(request)) this.#grantWaiting(request, context);
     return true;
   }
@@ -172,7 +164,7 @@ export class GrantRules {
     }
     const outcome = this.grant(request, context);
     this.state.dequeue(request);
-    // A request that conflicts with this one also conflicts with the hold, unless it has the same owner.
+    // Only this owner's requests can be unblocked: any other that conflicted with the request conflicts with the hold.
     if (owner.requests.length > 0) for (const { lock } of request.items) this.#markForServing(lock);
     this.#counts.recordWait(request, context.at.time);
     this.#counts.recordAcquire(request, 'waited');
@@ -204,7 +196,7 @@ export class GrantRules {
   }
 }
 
-/** True when the owner can have this lock now: no other owner's hold conflicts, there is no delay, and no earlier request conflicts. */
+/** True if the lock is already held, or has no lock delay, no conflicting holder and no conflicting earlier waiter. */
 function canGrantItem({ request, lock, mode, order, alreadyHeld }: RequestItem): boolean {
   if (alreadyHeld) return true;
   if (lock.delayUntil > 0 || hasConflictingHold(lock, mode, request.owner)) return false;

@@ -1,4 +1,4 @@
-/** The reading operations of the locks: one lock, a list by name, who waits for whom, and whether a token is still valid. */
+/** Read-only lock operations: inspect one lock, list locks, list wait-for edges and check a fencing token. */
 
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
@@ -23,22 +23,21 @@ import type { LockState } from './state.js';
 
 const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 const SESSIONS_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
-/** Locks that are shown to people who watch, and sessions that are named for each as holders and as waiting. */
+/** Maximum number of locks in the node status, and of holder and waiter sessions listed for each lock. */
 const RECENT_LOCKS_MAX = 8;
 const LISTED_SESSIONS_MAX = 3;
-/** Requests that are looked at to find locks with a queue. */
 const SCANNED_REQUESTS_MAX = 64;
 
-/** A lock as it is now, for people who watch. */
+/** The current state of a lock, for the node status. */
 export interface LockView {
   readonly name: string;
   readonly mode: Mode | 0;
-  /** Cluster time at which the first of its holders got it, ms; 0 when it is free. */
+  /** Cluster time at which the earliest listed holder acquired the lock, in ms. 0 if the lock is free. */
   readonly since: number;
-  /** Number of holds, and the sessions of the first few. */
+  /** Number of holds of the lock. `holders` has the sessions of the first few. */
   readonly held: number;
   readonly holders: readonly number[];
-  /** Number of waiting requests, and the sessions of the first few. */
+  /** Number of requests that wait for the lock. `queue` has the sessions of the first few. */
   readonly waiting: number;
   readonly queue: readonly number[];
 }
@@ -52,7 +51,7 @@ export class LockQueries {
     this.#clientOf = clientOf;
   }
 
-  /** `lock.find`: holders and queue share the rows of one answer. Of both it has the first rows that the client does not know yet. */
+  /** Returns the next holders and waiters of a lock that the client does not have yet. Both share one row limit. */
   find([name, knownHolders = 0, knownQueue = 0]: readonly [string, number?, number?], time: number): Outcome {
     const lock = this.#state.locks.get(name);
     if (lock === undefined) return result(NULL_VALUE);
@@ -67,7 +66,7 @@ export class LockQueries {
     return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
   }
 
-  /** Locks with a queue, followed by the locks that were granted last and are still held. */
+  /** Returns locks that have waiters, followed by the most recently granted locks that are still held. */
   listRecent(): LockView[] {
     const names = new Set<string>();
     let scanned = 0;
@@ -83,7 +82,7 @@ export class LockQueries {
       .map(toLockView);
   }
 
-  /** `lock.list`: locks by name, those behind `after`. '' as a pattern means all, like '*'. */
+  /** Lists locks in name order, starting after the name `after`. An empty glob matches all locks. */
   list([glob, session, limit, after]: readonly [string, number, number, string?], scope = ListingScope.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, ROWS_MAX));
     for (const lock of session > 0
@@ -96,7 +95,7 @@ export class LockQueries {
     return result(encode(page.rows));
   }
 
-  /** `lock.waits`: who waits for whom, by the waiting session. A request without a conflicting holder waits for the last conflicting request before it. */
+  /** Lists wait-for edges by session. If no holder conflicts, the blocker is the nearest conflicting waiter ahead. */
   listWaits([limit, skip = 0]: readonly [number, number?], scope = ListingScope.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, ROWS_MAX));
     let toSkip = skip;
@@ -104,7 +103,7 @@ export class LockQueries {
       for (const item of items) {
         if (page.isFull) return result(encode(page.rows));
         if (item.alreadyHeld || !scope.has(item.lock.name)) continue;
-        // Waiters times holders can be billions of rows, so skipped rows are counted and never built.
+        // Waiters times holders can be billions of rows, so skipped rows are only counted, never built.
         const count = countBlockers(item);
         if (count > toSkip)
           for (const { blocker, held } of findBlockers(item, toSkip + ROWS_MAX).slice(toSkip))
@@ -115,7 +114,7 @@ export class LockQueries {
     return result(encode(page.rows));
   }
 
-  /** `lock.fence`: whether the lock is held with that token. */
+  /** Responds with [whether the lock is held with `token`, the lock's current token]. */
   checkFence([name, token]: ArgumentOf<'lock.fence'>): Outcome {
     const lock = this.#state.locks.get(name);
     const valid = lock !== undefined && lock.holds.length > 0 && lock.token === token;
@@ -165,7 +164,7 @@ function toLockView(lock: Lock): LockView {
 function toLockRow(lock: Lock): unknown {
   const { name, token, holds, queue } = lock;
   const sessions: number[] = [];
-  // Holds are ordered by session, so those of one session are next to each other.
+  // Holds are sorted by session, so the holds of one session are adjacent.
   for (const { owner } of holds) {
     if (sessions.length === SESSIONS_MAX) break;
     if (sessions.at(-1) !== owner.session) sessions.push(owner.session);

@@ -1,4 +1,4 @@
-/** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
+/** The lock service of the coordination group. Routes commands to their handlers and processes deadlines. */
 
 import { writeAccess } from '../../../protocol/rights.js';
 import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
@@ -30,7 +30,6 @@ import { decodeAcquire, decodeRelease } from './wire.js';
 
 export class LockService implements Service<typeof LOCK_SERVICE> {
   readonly declaration = LOCK_SERVICE;
-  /** Counters for metrics. */
   readonly counts: LockCounts;
   readonly #limits: LockLimits;
   readonly #state: LockState;
@@ -63,7 +62,7 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     'lock.fence': (argument) => this.#queries.checkFence(argument),
   };
 
-  /** `clientOf`: the names that clients gave to sessions, for messages to people. */
+  /** `clientOf` returns the client name of a session, for error messages and listings. */
   constructor(tables: Tables, clientOf: ClientNameLookup, limits: LockLimits = LOCK_LIMITS, counts = new LockCounts()) {
     const rejections = new LockRejections(clientOf);
     this.counts = counts;
@@ -81,12 +80,10 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     this.#events.restored();
   }
 
-  /** Number of holds in that mode. */
   holdCountInMode(mode: Mode): number {
     return this.#state.holdCountInMode(mode);
   }
 
-  /** Number of holds of the session. */
   holdCountOf(session: number): number {
     let holds = 0;
     for (const owner of this.#state.ownersOf(session))
@@ -94,29 +91,27 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     return holds;
   }
 
-  /** The mode in which an owner of `session` holds the lock; undefined if the owner does not hold it. */
   heldModeOf(session: number, owner: number, name: string): Mode | undefined {
     const lock = this.#state.locks.get(name);
     return lock && findHold(lock, this.#state.getOrCreateOwner(session, owner, 0))?.mode;
   }
 
-  /** Notifies a holder whose permits were taken. Semaphores have no news of their own. */
+  /** Notifies a semaphore holder that its permits were revoked. Semaphores use the event channel of the locks. */
   notifyPermitsRevoked(session: number, ownerNumber: number, semaphore: string, effects: Effects): void {
     this.#events.add(this.#state.getOrCreateOwner(session, ownerNumber, 0), PERMISSION_LOST_EVENT, semaphore, 0, 0);
     this.#events.deliver(effects);
   }
 
-  /** Locks with a queue, and the locks that were granted last. */
   recentLocks(): LockView[] {
     return this.#queries.listRecent();
   }
 
-  /** True while a command of the session waits for news. */
+  /** True while a `lock.news` command of the session is waiting for lock events. */
   isListening(session: number): boolean {
     return this.#events.isListening(session);
   }
 
-  /** The lowest token of all locks that are held after the entry `applied`; `applied` + 1 when none is held. */
+  /** The lowest fencing token of any held lock, or `appliedIndex` + 1 if no lock is held. */
   lowestHeldToken(appliedIndex: number): number {
     return Math.min(this.#state.lowestHeldToken(), appliedIndex + 1);
   }
@@ -135,7 +130,7 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     this.#state.flushRows();
   }
 
-  /** `lock.news` needs no permission, so its waits have no claim. */
+  /** Omits waiting `lock.news` commands, because they need no permission. */
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
       for (const { lane, items } of this.#state.requestsOf(session))
@@ -188,7 +183,7 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     };
   }
 
-  /** Wraps a command: carries it out, then writes the rows and delivers the news that follow from it. */
+  /** Wraps a command handler so that changed rows are written and lock events are delivered after it runs. */
   #wrapHandler<A>(handle: (argument: A, command: Command, context: ApplyContext) => Outcome) {
     return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
       const outcome = handle(argument, command, { at, effects });

@@ -1,4 +1,4 @@
-/** Events that changed a session's holds without its doing. They are kept until the session confirms them. */
+/** Stores events about a session's holds that it did not cause, such as revocations, until it confirms them. */
 import { encode } from '../../../protocol/codec.js';
 import { text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -20,21 +20,19 @@ import type { Tables } from '../tables.js';
 import type { ApplyContext } from './granting.js';
 import type { LockLimits, LockOwner } from './rows.js';
 
-/** An event. */
 export interface LockEventRow {
-  /** One of LOCK_NEWS. */
+  /** A value of `LOCK_NEWS`. */
   readonly kind: number;
   readonly owner: number;
   readonly lock: string;
   readonly token: number;
-  /** How long the lock was held, or how long it may still be held. */
+  /** How long the lock was held, or for a pending revocation, how much longer it can be held. */
   readonly ms: number;
 }
 
-/** A command that waits for news. */
+/** A `lock.news` command that is waiting for lock events. */
 interface LockEventListener {
   readonly lane: number;
-  /** Cluster time until which it waits, ms. */
   readonly deadline: number;
 }
 
@@ -61,19 +59,16 @@ const LISTENER_ROW: RowCodec<unknown, LockEventListener> = {
 const SEQUENCE_KEY = 'news';
 const NO_EVENTS = result(encode([]));
 
-/** The news of all sessions. */
 export class LockEvents {
-  /** (session, seq) -> event. Sequence numbers rise over all sessions together. */
+  /** Lock events by (session, sequence number). All sessions share one sequence counter. */
   readonly #events: Table<Pair, LockEventRow>;
   readonly #sequenceCounter: Table<string, number>;
-  /** session -> listener. */
   readonly #listenersBySession: Table<number, LockEventListener>;
-  /** Derived from `listeners`: (deadline, session). */
+  /** Index of the listeners by (deadline in cluster time, session). Not stored. */
   readonly #byDeadline: SortedIndex<Pair, null> = createIndex(comparePairs);
   readonly #limits: LockLimits;
-  /** Derived from `rows`: how many events each session has. */
   readonly #countsBySession = new Map<number, number>();
-  /** Sessions with a listener that have got an event in this entry. */
+  /** Sessions that have a waiting listener and received a lock event in the current log entry. */
   #sessionsToNotify: number[] = [];
 
   constructor(tables: Tables, limits: LockLimits) {
@@ -83,24 +78,20 @@ export class LockEvents {
     this.#limits = limits;
   }
 
-  /** Rebuilds the derived fields after the rows were read back. */
   restored(): void {
     for (const [[session]] of this.#events.scan()) addCount(this.#countsBySession, session, 1);
     for (const [session, { deadline }] of this.#listenersBySession.scan())
       this.#byDeadline.put([deadline, session], null);
   }
 
-  /** Number of events. */
   get size(): number {
     return this.#events.size;
   }
 
-  /** True while a command of the session waits for news. */
   isListening(session: number): boolean {
     return this.#listenersBySession.get(session) !== undefined;
   }
 
-  /** Adds an event about a hold of that owner. */
   add({ session, number }: LockOwner, kind: number, lock: string, token: number, ms: number): void {
     const count = this.#countsBySession.get(session) ?? 0;
     if (count >= this.#limits.session_news_max || this.#events.size >= this.#limits.lock_news_max) {
@@ -117,7 +108,7 @@ export class LockEvents {
     if (this.#listenersBySession.get(session) !== undefined) this.#sessionsToNotify.push(session);
   }
 
-  /** `lock.news`: forgets the confirmed events, then answers with the others, or waits for one. Only one command of a session waits at a time. */
+  /** Deletes confirmed events, then returns the rest or waits for one. Replaces the session's previous listener. */
   listen(
     { session, lane }: CommandId,
     [confirmed, wait_ms]: ArgumentOf<'lock.news'>,
@@ -137,7 +128,7 @@ export class LockEvents {
     return PENDING;
   }
 
-  /** Answers listeners whose sessions have got events. Called after everything that may add events. */
+  /** Responds to the listeners that have new lock events. Must be called after any step that can add events. */
   deliver(effects: Effects): void {
     for (const session of this.#sessionsToNotify) {
       const listener = this.#listenersBySession.get(session);
@@ -149,7 +140,6 @@ export class LockEvents {
     this.#sessionsToNotify = [];
   }
 
-  /** Answers listeners whose deadline has passed. */
   expireListeners(time: number, effects: Effects): void {
     for (const [[deadline, session]] of this.#byDeadline.scan()) {
       if (deadline > time) return;
@@ -160,7 +150,7 @@ export class LockEvents {
     }
   }
 
-  /** Removes a waiting command; false when there is no such command. */
+  /** Removes a waiting `lock.news` command. Returns false if that command is not waiting. */
   abandon(session: number, lane: number): boolean {
     const listener = this.#listenersBySession.get(session);
     if (listener?.lane !== lane) return false;
@@ -168,14 +158,12 @@ export class LockEvents {
     return true;
   }
 
-  /** The session has ended. */
   endSession(session: number): void {
     for (const [key] of this.#events.scan([session, 0], [session + 1, 0])) this.#deleteEvent(key);
     const listener = this.#listenersBySession.get(session);
     if (listener !== undefined) this.#removeListener(session, listener);
   }
 
-  /** The earliest deadline of a listener, in cluster time, or Infinity. */
   deadline(): number {
     return earliest(this.#byDeadline);
   }
@@ -198,7 +186,6 @@ export class LockEvents {
   }
 }
 
-/** The events by session and sequence number. */
 export function openLockEvents(tables: Tables): Table<Pair, LockEventRow> {
   return tables.open('locks.news', pairKey, EVENT_ROW);
 }

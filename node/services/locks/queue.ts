@@ -1,17 +1,15 @@
-/** The queue of a lock: waiting requests, with a line for each mode, so that a conflicting request before another one is found quickly. */
+/** The wait queue of a lock. It keeps one sorted list per mode, to find conflicting earlier requests quickly. */
 import { CONFLICTING_MODES, EXCLUSIVE, MODES, type Mode, SHARED, UPDATE } from './modes.js';
 
-/** Gaps at the front of a line before its items move up. */
+/** Minimum number of empty slots at the front of a list before the list is compacted. */
 const GAPS_MAX = 64;
 
-/** An item of a queue. */
 export interface WaitQueueItem {
   readonly mode: Mode;
-  /** Items are sorted by this. No two have the same order. */
+  /** The sort key within a wait queue. Unique in that queue. */
   readonly order: number;
 }
 
-/** A queue, ordered by `order`. */
 export class LockWaitQueue<Item extends WaitQueueItem> {
   readonly #listsByMode: Readonly<Record<Mode, WaiterList<Item>>> = {
     1: new WaiterList(),
@@ -31,12 +29,11 @@ export class LockWaitQueue<Item extends WaitQueueItem> {
     this.#listsByMode[item.mode].remove(item);
   }
 
-  /** The first item of that mode. */
   firstInMode(mode: Mode): Item | undefined {
     return this.#listsByMode[mode].at(0);
   }
 
-  /** True when an item before `order` conflicts with that mode. */
+  /** True if a waiter ahead of `order` conflicts with `mode`. */
   isBlocked(mode: Mode, order: number): boolean {
     for (const conflictingMode of CONFLICTING_MODES[mode]) {
       const earliest = this.firstInMode(conflictingMode);
@@ -45,7 +42,6 @@ export class LockWaitQueue<Item extends WaitQueueItem> {
     return false;
   }
 
-  /** Number of items before `order`. */
   countAhead(order: number): number {
     return (
       this.countAheadInMode(SHARED, order) +
@@ -54,27 +50,23 @@ export class LockWaitQueue<Item extends WaitQueueItem> {
     );
   }
 
-  /** Number of items of that mode before `order`. */
   countAheadInMode(mode: Mode, order: number): number {
     return this.#listsByMode[mode].countAhead(order);
   }
 
-  /** Number of items of that mode. */
   sizeInMode(mode: Mode): number {
     return this.#listsByMode[mode].size;
   }
 
-  /** The item at that place among those of the mode, from 0. */
   itemInMode(mode: Mode, position: number): Item | undefined {
     return this.#listsByMode[mode].at(position);
   }
 
-  /** The items of that mode before `order`, as a copy. */
   itemsAhead(mode: Mode, order: number): readonly Item[] {
     return this.#listsByMode[mode].itemsAhead(order);
   }
 
-  /** The items that may be served next, before the first exclusive one: all shared ones and the first update one, as a copy. */
+  /** Returns the grant candidates ahead of the first exclusive waiter: all shared waiters and the first update one. */
   grantCandidates(): readonly Item[] {
     const end = this.firstInMode(EXCLUSIVE)?.order ?? Number.POSITIVE_INFINITY;
     const shared = this.itemsAhead(SHARED, end);
@@ -84,14 +76,13 @@ export class LockWaitQueue<Item extends WaitQueueItem> {
     return [...shared.slice(0, position), update, ...shared.slice(position)];
   }
 
-  /** The first `count` items of the queue. */
   firstItems(count: number): Item[] {
     const items = MODES.flatMap((mode) => this.#listsByMode[mode].firstItems(count));
     return items.sort((a, b) => a.order - b.order).slice(0, count);
   }
 }
 
-/** Items of one mode by order. An item that leaves from the front leaves a gap, so that a long line is not moved each time. */
+/** The waiters of one mode, sorted by `order`. Removal at the front leaves a gap, to avoid shifting a long array. */
 class WaiterList<Item extends WaitQueueItem> {
   #items: (Item | undefined)[] = [];
   #gaps = 0;
@@ -123,11 +114,10 @@ class WaiterList<Item extends WaitQueueItem> {
     this.#gaps = 0;
   }
 
-  /** Number of items before `order`. */
   countAhead(order: number): number {
     let low = 0;
     let high = this.size;
-    // New items mostly come last.
+    // Fast path: new waiters usually go last.
     if (high > 0 && (this.at(high - 1) as Item).order < order) return high;
     while (low < high) {
       const middle = (low + high) >>> 1;

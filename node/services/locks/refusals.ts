@@ -1,4 +1,4 @@
-/** Refusals of lock requests, in words and with data: what happened, to which lock, and which owners are in the way. */
+/** Builds the error responses to lock requests, with a message and details about the blocking owners. */
 import { clipText } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { lockModeName } from '../../../protocol/services/locks.js';
@@ -6,14 +6,12 @@ import { type Outcome, rejection } from '../machine.js';
 import type { DeadlockCycle, WaitEdge } from './deadlock.js';
 import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } from './rows.js';
 
-/** Most holders that a refusal names. */
 const HOLDERS_IN_DETAILS_MAX = 8;
-/** Most owners of a cycle that a refusal names; `length` tells how many there are. */
+/** Maximum number of owners of a deadlock cycle in the error details. The detail `length` has the full count. */
 const CYCLE_IN_DETAILS_MAX = 100;
-/** Most owners of a cycle that its message names. */
 const CYCLE_IN_MESSAGE_MAX = 8;
 
-/** The name that a session's client gave itself. */
+/** Returns the name that the client of a session chose for itself. */
 export type ClientNameLookup = (session: number) => string;
 
 export class LockRejections {
@@ -23,13 +21,11 @@ export class LockRejections {
     this.#clientOf = clientOf;
   }
 
-  /** The request would have to wait, but may not. */
   wouldBlock(request: LockRequest, time: number): Outcome {
     const { message, details } = this.#describeConflict(request, time);
     return rejection('WOULD_BLOCK', message, details);
   }
 
-  /** The request has waited until its deadline. */
   timeout(request: LockRequest, time: number): Outcome {
     const { message, details } = this.#describeConflict(request, time);
     return rejection('LOCK_TIMEOUT', `${message}; timed out after ${time - request.requestedAt} ms`, details);
@@ -46,7 +42,7 @@ export class LockRejections {
     });
   }
 
-  /** Another owner is already waiting to convert its shared hold of the same lock to exclusive: neither could ever get it. */
+  /** The deadlock error for two shared holders that both wait to upgrade the same lock to exclusive mode. */
   upgradeDeadlock(item: RequestItem, other: RequestItem): Outcome {
     const edges = [item, other].map((waiter, i): WaitEdge => {
       const next = i === 0 ? other : item;
@@ -56,7 +52,6 @@ export class LockRejections {
     return rejection('DEADLOCK', message, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
   }
 
-  /** The victim's request is part of a deadlock. */
   deadlock({ edges, victim }: DeadlockCycle): Outcome {
     const ordered = rotateToVictim(edges, victim);
     const descriptions = ordered.slice(0, CYCLE_IN_MESSAGE_MAX).map(({ item, blocker }) => {
@@ -67,7 +62,7 @@ export class LockRejections {
     return rejection('DEADLOCK', message, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
   }
 
-  /** The first lock of a request that it cannot have, and what is in the way. */
+  /** Describes the first unavailable lock of a request, and what blocks it. */
   #describeConflict(request: LockRequest, time: number): { message: string; details: Record<string, unknown> } {
     const holders: unknown[] = [];
     let firstBlocked: RequestItem | undefined;
@@ -103,13 +98,13 @@ export class LockRejections {
     return 'has earlier requests waiting for it';
   }
 
-  /** Names an owner by its client, session and number, because a client may have several. */
+  /** Includes the session and owner number, because one client can have several lock owners. */
   #formatOwner({ session, number }: LockOwner): string {
     return `${this.#clientOf(session) || 'somebody'} (${session}/${number})`;
   }
 }
 
-/** `holds`: the mode in which an owner holds the lock that the owner before it waits for; 0 when it is only before that one in the queue. */
+/** In each element, `holds` is the mode in which the owner holds the previous element's lock (0: it is only queued). */
 function cycleDetails(edges: readonly WaitEdge[], victim: LockOwner): Record<string, unknown> {
   const cycle = edges.slice(0, CYCLE_IN_DETAILS_MAX).map(({ item }, i) => {
     const { session, number } = item.request.owner;

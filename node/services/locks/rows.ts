@@ -1,4 +1,4 @@
-/** The data of the locks: locks, owners, holds and requests. Only the state (state.ts) changes them. */
+/** The data model of the lock service: locks, owners, holds and requests. Only `LockState` modifies them. */
 import { LIMITS } from '../../../protocol/limits.js';
 import { isPrintable } from '../../../protocol/printable.js';
 import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
@@ -6,115 +6,104 @@ import { type LimitValues, toLimitValues } from '../../../protocol/services/serv
 import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockWaitQueue } from './queue.js';
 
-/** Tests may set lower limits. */
 export type LockLimits = LimitValues<typeof LOCK_SERVICE.limits>;
 
 export const LOCK_LIMITS: LockLimits = toLimitValues(LOCK_SERVICE.limits);
 
 export const NO_REQUESTS: readonly LockRequest[] = [];
 
-/** A lock that is held, waited for or delayed. Other locks have no row. */
+/** A lock has a table row only while it is held, waited for or in a lock delay. */
 export interface Lock {
   readonly name: string;
-  /**
-   * Index of the entry in which the lock was last granted while free, or in which its exclusive mode began or ended. Only rises. All holders have the same
-   * token.
-   */
+  /** Fencing token of all holders: the log index at which the lock last became held, or entered or left mode X. */
   token: number;
-  /** By session and owner number. Derived. */
+  /** Sorted by session and owner number. Derived from the table of holds. */
   holds: Hold[];
-  /** The hold in mode U or X, if there is one. Derived. */
+  /** The hold in update or exclusive mode, if any. Derived from the table of holds. */
   strongHold: Hold | undefined;
-  /** Waiting requests; undefined when there are none. Derived. */
+  /** Undefined if no request is waiting. Derived from the table of requests. */
   queue: LockWaitQueue<RequestItem> | undefined;
-  /** Cluster time until which the lock is granted to nobody, ms; 0 when there is no delay. It ends when time is advanced, not before. */
+  /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
   delayUntil: number;
-  /** True when the queue has to be looked at before the entry is done. */
+  /** True if the wait queue must be rechecked before the current log entry is finished. */
   needsServing: boolean;
-  /** True when the row may have to be written or deleted before the entry is done. */
+  /** True if the lock's row may need to be written or deleted before the current log entry is finished. */
   isDirty: boolean;
-  /** True when the lock has a row. */
   hasRow: boolean;
 }
 
-/** An owner of holds and requests, named by a number that its session chose. Holds of one owner never conflict with its own requests. */
+/** Holds and requests locks, under a number that its session chose. Its holds never block its own requests. */
 export interface LockOwner {
   readonly session: number;
   readonly number: number;
-  /** Index of the owner's first acquire since it last had no hold and no request, or an earlier one that the client gave. The greatest is the youngest. */
+  /** Log index of the owner's first acquire since it was last idle, or a lower one from the client. Lower is older. */
   birthIndex: number;
-  /** The first hold of the owner. The others follow by `Hold.next`, in no particular order. Derived. */
+  /** Head of the unordered linked list of the owner's holds. Not stored. */
   firstHold: Hold | undefined;
-  /** The waiting requests of the owner, the oldest first. Derived. */
+  /** The owner's waiting requests, oldest first. Derived from the table of requests. */
   requests: readonly LockRequest[];
 }
 
-/** An owner's hold of a lock. */
 export interface Hold {
   lock: Lock;
   owner: LockOwner;
   mode: Mode;
-  /** How often the lock was acquired and not released. */
+  /** Reentrancy count: the number of acquires that have not been released. */
   count: number;
-  /** Cluster time at which the hold was granted, ms. */
   readonly grantedAt: number;
-  /** Cluster time at which the hold ends by itself, ms; 0: never. */
+  /** Cluster time at which the hold expires, in ms. 0: never. */
   expiresAt: number;
-  /** True when it ends then because the lock was revoked. */
+  /** True if `expiresAt` was set by a revocation, not by the hold's own time limit. */
   revoked: boolean;
-  /** How long the lock stays closed to others after the session has ended, ms. */
+  /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
   delay_ms: number;
   readonly note: string;
-  /** Derived. */
+  /** Links in the owner's list of holds. Not stored. */
   previous: Hold | undefined;
   next: Hold | undefined;
 }
 
-/** One lock that a request asks for. */
+/** One of the locks in a request. */
 export interface RequestItem {
   readonly request: LockRequest;
   lock: Lock;
   readonly mode: Mode;
-  /** The place of the item in the lock's queue. */
+  /** The sort key of the item in the lock's wait queue. */
   readonly order: number;
-  /** True when the owner already held the lock in this or a stronger mode when it asked: the item does not wait, and only raises the count of the hold. */
+  /** True if the owner held the lock in this mode or a stronger one. The item then only raises the hold count. */
   readonly alreadyHeld: boolean;
 }
 
-/** A command that requests locks: it gets all of them at once. */
+/** A command's request for one or more locks, which are granted atomically. */
 export interface LockRequest {
   readonly session: number;
   readonly lane: number;
   owner: LockOwner;
-  /** Index of the entry with the command. */
   readonly logIndex: number;
-  /** Cluster time of that entry, ms. */
+  /** Cluster time of the request's log entry, in ms. */
   readonly requestedAt: number;
-  /** Cluster time until which the request waits, ms. */
   readonly deadline: number;
-  /** A conversion is answered with its lock, an acquire with the list of its locks. Only an acquire raises the count of a hold. */
+  /** A conversion responds with one grant, and an acquire with a list. Only an acquire raises the hold count. */
   readonly kind: 'acquire' | 'convert';
-  /** In the order of the command. Not changed once it is complete. */
+  /** The requested locks in command order. Not modified after the request is built. */
   readonly items: RequestItem[];
   readonly hold_ms: number;
   readonly delay_ms: number;
   readonly note: string;
 }
 
-/** Conversions come before all other items. The order of an item is the index of its entry, plus this number for an owner that does not hold the lock. */
+/** Added to the sort key of a waiter that does not hold the lock yet, so that conversions go first in a wait queue. */
 const NON_CONVERSION_OFFSET = 2 ** 52;
 
-/** The order of an item that was requested in the entry at `index`. */
 export function queueOrderOf(index: number, converts: boolean): number {
   return converts ? index : NON_CONVERSION_OFFSET + index;
 }
 
-/** True for an item of a conversion: its owner held the lock when it asked for a stronger mode. */
+/** True if the item's owner already held the lock when it made the request. */
 export function isConversion({ order }: RequestItem): boolean {
   return order < NON_CONVERSION_OFFSET;
 }
 
-/** A lock that was never requested. */
 export function newLock(name: string, index: number): Lock {
   return {
     name,
@@ -129,23 +118,21 @@ export function newLock(name: string, index: number): Lock {
   };
 }
 
-/** An owner without holds and requests. */
 export function newOwner(session: number, number: number, birthIndex: number): LockOwner {
   return { session, number, birthIndex, firstHold: undefined, requests: NO_REQUESTS };
 }
 
-/** The strongest mode in which the lock is held, 0 when it is free. */
+/** The strongest mode in which the lock is held, or 0 if the lock is free. */
 export function strongestModeOf({ holds, strongHold }: Lock): Mode | 0 {
   return strongHold?.mode ?? (holds.length > 0 ? SHARED : 0);
 }
 
-/** The owner's hold of the lock. */
 export function findHold({ holds }: Lock, owner: LockOwner): Hold | undefined {
   const hold = holds[holdIndexOf(holds, owner)];
   return hold?.owner === owner ? hold : undefined;
 }
 
-/** The index in the list that the owner's hold has or would have. */
+/** Binary search for the index of the owner's hold, or for its insertion point. */
 export function holdIndexOf(holds: readonly Hold[], owner: LockOwner): number {
   let low = 0;
   let high = holds.length;
@@ -158,7 +145,6 @@ export function holdIndexOf(holds: readonly Hold[], owner: LockOwner): number {
   return low;
 }
 
-/** True when a hold of another owner conflicts with the mode. */
 export function hasConflictingHold(lock: Lock, mode: Mode, owner: LockOwner): boolean {
   const { holds, strongHold } = lock;
   if (mode !== EXCLUSIVE) {
@@ -168,7 +154,7 @@ export function hasConflictingHold(lock: Lock, mode: Mode, owner: LockOwner): bo
   return holds.length > 1 || (holds.length === 1 && holds[0]?.owner !== owner);
 }
 
-/** The first holds of other owners that conflict with the mode, by session and owner number. */
+/** Returns up to `count_max` holds of other owners that conflict with `mode`, sorted by session and owner number. */
 export function conflictingHolds(lock: Lock, mode: Mode, owner: LockOwner, count_max: number): readonly Hold[] {
   const { holds, strongHold } = lock;
   if (!hasConflictingHold(lock, mode, owner)) return [];

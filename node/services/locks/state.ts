@@ -1,4 +1,4 @@
-/** The tables of the locks, and what is derived from them. All rows are changed here; granting.ts decides who may have a lock. */
+/** The tables of the lock service and their derived indexes. Changes all rows as `GrantRules` decides. */
 import { addCount } from '../../../protocol/maps.js';
 import { compareStrings, pairKey, stringKey, tupleKey } from '../keys.js';
 import { RecentNames } from '../recent-names.js';
@@ -22,7 +22,6 @@ import { TokenTracker } from './tokens.js';
 
 type Pair = readonly [number, number];
 
-/** Settings of a new hold. */
 export interface HoldOptions {
   readonly hold_ms: number;
   readonly delay_ms: number;
@@ -32,24 +31,19 @@ export interface HoldOptions {
 export class LockState {
   readonly locks: Table<string, Lock>;
   readonly #holdRows: Table<HoldKey, Hold>;
-  /** Owners with holds or requests, by (session, number). */
+  /** Owners that have holds or requests, by (session, owner number). */
   readonly #owners: Table<Pair, LockOwner>;
-  /** Waiting requests by (session, lane). */
+  /** Waiting lock requests by (session, sequence number). */
   readonly requests: Table<Pair, LockRequest>;
-  /** This and all further fields are derived from the tables. */
+  /** This field and all fields below it are derived from the tables, and are not stored. */
   readonly deadlines = new LockDeadlines();
-  /** Number of holds in each mode. */
   readonly #holdCountsByMode: Record<Mode, number> = { 1: 0, 2: 0, 3: 0 };
-  /** Number of locks that are held. */
   #heldLockCount = 0;
-  /** Number of items of waiting requests. */
   #waitingItemCount = 0;
-  /** session -> number of its holds and of the items of its waiting requests. */
+  /** For each session, the number of locks that it holds or waits for. */
   readonly #usageBySession = new Map<number, number>();
   readonly #tokenTracker = new TokenTracker();
-  /** The locks that were granted last. */
   readonly recentlyGranted = new RecentNames();
-  /** Locks that may now need a row, or no longer need one. */
   #dirtyLocks: Lock[] = [];
 
   constructor(tables: Tables) {
@@ -59,12 +53,12 @@ export class LockState {
     this.requests = tables.open('locks.requests', pairKey, REQUEST_ROW);
   }
 
-  /** Links the rows to each other after they were read back, and rebuilds everything that is derived. @throws BadRow when a row is missing */
+  /** Links the loaded rows and rebuilds the derived state. Throws `BadRow` if a referenced row is missing. */
   restored(): void {
     for (const [[session, number, name], hold] of this.#holdRows.scan()) {
       hold.lock = requireRow(this.locks.get(name), 'a hold refers to a lock');
       hold.owner = requireRow(this.#owners.get([session, number]), 'a hold refers to an owner');
-      // Rows come by session and owner number, as the list needs them.
+      // The scan is sorted by session and owner number, which is the order that `lock.holds` requires.
       hold.lock.holds.push(hold);
       this.#linkHold(hold);
       this.deadlines.addExpiry(hold);
@@ -89,7 +83,6 @@ export class LockState {
     }
   }
 
-  /** Number of holds of all locks. */
   get holdCount(): number {
     return this.#holdCountsByMode[SHARED] + this.#holdCountsByMode[UPDATE] + this.#holdCountsByMode[EXCLUSIVE];
   }
@@ -98,56 +91,50 @@ export class LockState {
     return this.#holdCountsByMode[mode];
   }
 
-  /** Number of holds and of items that wait to become one. */
   get holdAndWaitCount(): number {
     return this.holdCount + this.#waitingItemCount;
   }
 
-  /** The same for one session. */
   holdAndWaitCountOf(session: number): number {
     return this.#usageBySession.get(session) ?? 0;
   }
 
-  /** The lowest token of a lock that is held, or Infinity. */
   lowestHeldToken(): number {
     return this.#tokenTracker.lowest();
   }
 
-  /** The lock of that name. A new one gets a row only when it is held, waited for or delayed. */
+  /** Returns the named lock. A new lock gets a table row only once it is held, waited for or delayed. */
   getOrCreateLock(name: string, index: number): Lock {
     return this.locks.get(name) ?? newLock(name, index);
   }
 
-  /** The owner with that number. A new one gets a row only when it has a hold or a request. */
+  /** Returns the owner with that number. A new owner gets a table row only once it has a hold or a request. */
   getOrCreateOwner(session: number, number: number, birthIndex: number): LockOwner {
     return this.#owners.get([session, number]) ?? newOwner(session, number, birthIndex);
   }
 
-  /** The owners of a session, by number. */
   ownersOf(session: number): LockOwner[] {
     return [...this.#owners.scan([session, 0], [session + 1, 0])].map(([, owner]) => owner);
   }
 
-  /** The holds of an owner, by the names of their locks. */
+  /** Returns the owner's holds, sorted by lock name. */
   holdsOf(owner: LockOwner): Hold[] {
     const holds: Hold[] = [];
     for (let hold = owner.firstHold; hold !== undefined; hold = hold.next) holds.push(hold);
     return holds.sort((a, b) => compareStrings(a.lock.name, b.lock.name));
   }
 
-  /** The waiting requests of a session, by lane. */
   requestsOf(session: number): LockRequest[] {
     return [...this.requests.scan([session, 0], [session + 1, 0])].map(([, request]) => request);
   }
 
-  /** Sets the birth of an owner if that makes the owner older. */
   lowerBirthIndex(owner: LockOwner, birthIndex: number): void {
     if (birthIndex >= owner.birthIndex) return;
     this.#owners.touch([owner.session, owner.number]);
     owner.birthIndex = birthIndex;
   }
 
-  /** Adds a hold. A lock that was free gets a new token. */
+  /** Adds a hold. If the lock was free, it gets a new fencing token. */
   addHold(lock: Lock, owner: LockOwner, mode: Mode, options: HoldOptions, time: number, index: number): void {
     const { hold_ms, delay_ms, note } = options;
     const hold: Hold = {
@@ -165,7 +152,7 @@ export class LockState {
     };
     this.#storeOwnerIfNew(owner);
     this.#holdRows.put(holdKeyOf(hold), hold);
-    // An array of one element that is not meant to grow takes a fifth of the memory.
+    // A one-element array literal takes a fifth of the memory of an array that has grown by insertion.
     if (lock.holds.length === 0) lock.holds = [hold];
     else lock.holds.splice(holdIndexOf(lock.holds, owner), 0, hold);
     this.#linkHold(hold);
@@ -175,7 +162,6 @@ export class LockState {
     this.#markDirty(lock);
   }
 
-  /** Removes a hold. */
   removeHold(hold: Hold): void {
     const { lock, owner } = hold;
     this.#holdRows.delete(holdKeyOf(hold));
@@ -187,14 +173,12 @@ export class LockState {
     this.#deleteOwnerIfIdle(owner);
   }
 
-  /** Sets how often a hold was acquired and not released, and how long the lock stays closed to others when the session ends. */
   updateHold(hold: Hold, count: number, delay_ms: number): void {
     this.#holdRows.touch(holdKeyOf(hold));
     hold.count = count;
     hold.delay_ms = delay_ms;
   }
 
-  /** Sets the mode of a hold. */
   setMode(hold: Hold, mode: Mode): void {
     const { lock } = hold;
     this.#holdRows.touch(holdKeyOf(hold));
@@ -205,7 +189,7 @@ export class LockState {
     else if (lock.strongHold === hold) lock.strongHold = undefined;
   }
 
-  /** Makes a hold end at that cluster time, ms, because its lock was revoked. An earlier end stays. */
+  /** Makes a revoked hold expire at the given cluster time, in ms, unless it already expires earlier. */
   scheduleRevocation(hold: Hold, expiresAt: number): void {
     if (hold.expiresAt > 0 && hold.expiresAt <= expiresAt) return;
     this.#holdRows.touch(holdKeyOf(hold));
@@ -215,14 +199,13 @@ export class LockState {
     this.deadlines.addExpiry(hold);
   }
 
-  /** Gives the lock a new token. */
   renewToken(lock: Lock, index: number): void {
     if (lock.hasRow) this.locks.touch(lock.name);
     lock.token = index;
     if (lock.holds.length > 0) this.#tokenTracker.add(lock, this.#heldLockCount);
   }
 
-  /** Lets nobody have the lock until that cluster time, ms, nor in this entry. 0: it may be granted again. */
+  /** Blocks grants of the lock in this log entry and until the cluster time `until`, in ms. 0 ends the delay. */
   setDelay(lock: Lock, until: number): void {
     if (lock.hasRow) this.locks.touch(lock.name);
     this.deadlines.removeDelay(lock);
@@ -231,7 +214,7 @@ export class LockState {
     this.#markDirty(lock);
   }
 
-  /** Writes rows for locks that need one now, and deletes those that are no longer needed: once for all changes of an entry. */
+  /** Creates or deletes the rows of changed locks, once for all changes of a log entry. */
   flushRows(): void {
     for (const lock of this.#dirtyLocks) {
       lock.isDirty = false;
@@ -244,7 +227,6 @@ export class LockState {
     this.#dirtyLocks = [];
   }
 
-  /** Puts a request into the queues of all locks that it waits for. */
   enqueue(request: LockRequest): void {
     this.#storeOwnerIfNew(request.owner);
     this.requests.put([request.session, request.lane], request);
@@ -253,7 +235,6 @@ export class LockState {
     this.#linkRequest(request);
   }
 
-  /** Removes a request from all queues. */
   dequeue(request: LockRequest): void {
     const { session, lane, owner, items } = request;
     this.requests.delete([session, lane]);
@@ -271,7 +252,7 @@ export class LockState {
     this.#deleteOwnerIfIdle(owner);
   }
 
-  /** Notes that the holds, the queue or the delay of a lock have changed: `write` updates the row. */
+  /** Records that a lock's holds, wait queue or delay changed, so that `flushRows` updates its row. */
   #markDirty(lock: Lock): void {
     if (lock.isDirty) return;
     lock.isDirty = true;

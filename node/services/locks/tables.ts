@@ -1,4 +1,4 @@
-/** The tables of the locks, and the format of their rows. References to other rows are set by the state once all rows are read back. */
+/** The row formats of the lock tables. `LockState` resolves references between rows after all rows are loaded. */
 import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
@@ -8,7 +8,7 @@ import { type Hold, type Lock, type LockOwner, type LockRequest, newLock, newOwn
 
 type Pair = readonly [number, number];
 
-/** The key of a hold. Holds of one owner are next to each other, so that a lock that thousands share is as quick as any other. */
+/** Sorts by owner first, so that a lock with thousands of shared holders is as fast as any other lock. */
 export type HoldKey = readonly [session: number, owner: number, lock: string];
 
 const NAME_FIELD = text(LIMITS.name_length_max);
@@ -54,13 +54,11 @@ export const HOLD_ROW: RowCodec<HoldKey, Hold> = {
   },
 };
 
-/** An owner with holds or requests, by (session, number). */
 export const OWNER_ROW: RowCodec<Pair, LockOwner> = {
   pack: ({ birthIndex }) => birthIndex,
   unpack: (packed, [session, number]) => newOwner(session, number, u53.check(packed)),
 };
 
-/** A waiting request, by (session, lane). */
 export const REQUEST_ROW: RowCodec<Pair, LockRequest> = {
   pack({ owner, logIndex, requestedAt, deadline, kind, items, hold_ms, delay_ms, note }) {
     const packedItems = items.map(({ lock, mode, order, alreadyHeld }) => [lock.name, mode, order, alreadyHeld]);

@@ -1,9 +1,8 @@
-/** Everything among locks that is due at some cluster time: ends of holds, ends of delays, and deadlines of requests. */
+/** Indexes the deadlines of the lock service by cluster time: hold expiries, lock delays and request timeouts. */
 import { comparePairs, tupleKey } from '../keys.js';
 import { createIndex, earliest, type SortedIndex } from '../table.js';
 import type { Hold, Lock, LockRequest } from './rows.js';
 
-/** Something that is due. */
 export type LockDeadline =
   | { readonly kind: 'end'; readonly hold: Hold }
   | { readonly kind: 'delay'; readonly lock: Lock }
@@ -16,13 +15,11 @@ type TimeoutKey = readonly [time: number, logIndex: number];
 const expiryKey = tupleKey('number', 'number', 'number', 'string');
 const delayKey = tupleKey('number', 'string');
 
-/** Indexes by time. Derived from locks, holds and requests. */
 export class LockDeadlines {
   readonly #holdExpiries: SortedIndex<ExpiryKey, Hold> = createIndex(expiryKey.compare);
   readonly #delays: SortedIndex<DelayKey, Lock> = createIndex(delayKey.compare);
   readonly #requestTimeouts: SortedIndex<TimeoutKey, LockRequest> = createIndex(comparePairs);
 
-  /** Adds the end of a hold, if it has one. */
   addExpiry(hold: Hold): void {
     if (hold.expiresAt > 0) this.#holdExpiries.put(expiryKeyOf(hold), hold);
   }
@@ -31,7 +28,6 @@ export class LockDeadlines {
     if (hold.expiresAt > 0) this.#holdExpiries.delete(expiryKeyOf(hold));
   }
 
-  /** Adds the end of a lock's delay, if it has one. */
   addDelay(lock: Lock): void {
     if (lock.delayUntil > 0) this.#delays.put([lock.delayUntil, lock.name], lock);
   }
@@ -48,12 +44,12 @@ export class LockDeadlines {
     this.#requestTimeouts.delete([request.deadline, request.logIndex]);
   }
 
-  /** The next cluster time at which something is due, ms, or Infinity. */
+  /** The earliest deadline in ms of cluster time, or Infinity if there is none. */
   nextTime(): number {
     return Math.min(earliest(this.#holdExpiries), earliest(this.#delays), earliest(this.#requestTimeouts));
   }
 
-  /** The first thing that is due by that cluster time. At the same time, holds end first, then delays, and only then requests. */
+  /** Returns the earliest deadline at or before `time`. On a tie, holds expire first, then delays, then requests. */
   firstDue(time: number): LockDeadline | undefined {
     const earliestTime = this.nextTime();
     if (earliestTime > time) return undefined;

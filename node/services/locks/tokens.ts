@@ -1,26 +1,22 @@
-/** Keeps the lowest token of all locks that are held. Derived from the locks. */
+/** Tracks the lowest fencing token of all held locks. Derived from the locks, and not stored. */
 import type { Lock } from './rows.js';
 
-/** Outdated rows that may stay beside the valid ones. */
 const STALE_ITEMS_MAX = 1000;
 
-/**
- * Tokens in the order in which they were given, which is ascending. A row is outdated once its lock has another token or is free; the lowest token is that of
- * the first row that is not.
- */
+/** Lists fencing tokens in ascending order of issue. An item is stale once its lock is free or has a new token. */
 export class TokenTracker {
   #locks: Lock[] = [];
   #tokens: number[] = [];
   #stalePrefixLength = 0;
 
-  /** Adds the new token of a lock that is held. It is the greatest so far. `held`: number of locks that are held now. */
+  /** Appends the new fencing token of a held lock, which must be the highest token so far. */
   add(lock: Lock, heldLockCount: number): void {
     this.#locks.push(lock);
     this.#tokens.push(lock.token);
     if (this.#locks.length - this.#stalePrefixLength > 2 * heldLockCount + STALE_ITEMS_MAX) this.#compact();
   }
 
-  /** The lowest token of a lock that is held, or Infinity. */
+  /** The lowest fencing token of any held lock, or Infinity if no lock is held. */
   lowest(): number {
     for (; this.#stalePrefixLength < this.#locks.length; this.#stalePrefixLength++) {
       const token = this.#tokens[this.#stalePrefixLength] as number;

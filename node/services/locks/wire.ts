@@ -1,6 +1,6 @@
 /**
- * Reads the arguments of the most frequent commands and writes their results without the codec: that is several times faster. Tests make sure that both give
- * the same.
+ * Hand-written MessagePack decoders and encoders for the most frequent lock commands. They are several times faster
+ * than the generic codec, and tests check that both produce the same result.
  */
 import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -16,7 +16,7 @@ const { note_length_max, locks_per_request_max } = LOCK_LIMITS;
 const scratch = createScratch();
 const reader = new MsgpackReader('the argument');
 
-/** The argument of `lock.acquire`, or undefined when the body is anything else. */
+/** Decodes the argument of `lock.acquire`. Returns undefined if the body has any other shape. */
 export function decodeAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefined {
   return reader.tryReadArray(body, 7, () => {
     const owner = reader.u53();
@@ -29,24 +29,22 @@ export function decodeAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefi
   });
 }
 
-/** The argument of `lock.release`, or undefined when the body is anything else. */
+/** Decodes the argument of `lock.release`. Returns undefined if the body has any other shape. */
 export function decodeRelease(body: Buffer): ArgumentOf<'lock.release'> | undefined {
   return reader.tryReadArray(body, 4, () => [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()]);
 }
 
-/** The MessagePack of [lock, mode, token]. */
 export function encodeGrant(lock: Lock, mode: Mode): Buffer {
   return putGrant(new MsgpackWriter(scratch), lock, mode).copy();
 }
 
-/** The MessagePack of the grants for these items, as a list. `modeHeld` returns the mode in which the lock of an item is held. */
 export function encodeGrants(items: readonly RequestItem[], heldModeOf: (item: RequestItem) => Mode): Buffer {
   const out = new MsgpackWriter(scratch).array(items.length);
   for (const item of items) putGrant(out, item.lock, heldModeOf(item));
   return out.copy();
 }
 
-/** The MessagePack of a list of a few integers of 0 to 2^53 - 1. */
+/** Encodes a short list of integers from 0 to 2^53 - 1 as MessagePack. */
 export function encodeIntegers(integers: readonly number[]): Buffer {
   const out = new MsgpackWriter(scratch).array(integers.length);
   for (const integer of integers) out.uint(integer);

@@ -1,54 +1,49 @@
-/** The messages of one queue that have the same priority, by id, in chunks. The first message is found at once, any other by binary search. */
+/** A queue's messages of one priority, in pages sorted by ID. Lookup is O(1) for the first, binary for the rest. */
 import { MessagePage, NEW_RECORD, type StateRecord } from './chunk.js';
 import { StoreContext } from './ledger.js';
 import { STATES } from './states.js';
 import { type QueueTotals, StateCounts } from './tally.js';
 
-/** Where a message is. Valid until a message is added to this backlog or removed from it. */
+/** Locates a message. Valid only until a message is added to or removed from its backlog. */
 export interface MessageLocation {
   readonly backlog: Backlog;
   readonly id: number;
   readonly page: MessagePage;
-  /** `at`: index of the chunk in the backlog. `slot`: index of the message in the chunk. */
+  /** Index of the message page in the backlog. `slot` is the index of the message in that page. */
   readonly pageIndex: number;
   readonly slot: number;
 }
 
-/** A message with its body, as it is handed out. */
 export interface LocatedMessage extends MessageLocation {
-  /** Not to be changed, nor to be kept beyond the current entry. */
+  /** The caller must not modify the body, or keep it after the current log entry. */
   readonly body: Buffer;
 }
 
-/** Bytes that a message counts for besides its body, when bodies are fetched ahead. */
+/** Bytes added to the size of each message body when prefetching is budgeted. */
 const MESSAGE_OVERHEAD_BYTES = 16;
-/** Most bytes that are fetched ahead for a queue that is being consumed. */
 const PREFETCH_BYTES_MAX = 2 << 20;
 
 export class Backlog {
-  /** The name under which the rows of this backlog are stored. */
+  /** The name under which the backlog's rows are stored. */
   readonly name: string;
-  /** Messages, whatever their states. */
   size = 0;
-  /** Messages that are ready. */
   readyCount = 0;
-  /** Ascending by `base`. The last chunk may be empty as long as the state store does not know it: it takes the next messages. */
+  /** Sorted by `baseId`. The last page can be empty if it is not stored yet, so that it can take the next messages. */
   readonly pages: MessagePage[] = [];
   readonly #context: StoreContext<MessagePage, Backlog>;
   readonly #totals: QueueTotals;
-  /** Bytes that may be fetched ahead: consumed messages add to them. */
+  /** Bytes of bodies that can be prefetched. Each consumed message adds to this credit. */
   #prefetchCredit = 0;
-  /** Chunks before this index have no ready messages. */
+  /** Pages before this index have no ready messages. */
   #firstReadyIndex = 0;
 
-  /** `tally`: the one of its queue. */
   constructor(name: string, context: StoreContext<MessagePage, Backlog>, totals: QueueTotals) {
     this.name = name;
     this.#context = context;
     this.#totals = totals;
   }
 
-  /** Adds a message. Its id has to be above all ids that this queue ever had. The body is copied. */
+  /** Adds a message and copies its body. `id` must be higher than every ID that the queue has ever had. */
   append(id: number, body: Buffer, record = NEW_RECORD): void {
     const page = this.#pageForAppend(id, body.length);
     const { readyCount } = page;
@@ -58,10 +53,7 @@ export class Backlog {
     this.#adjustCounts(1, body.length);
   }
 
-  /**
-   * Adds a chunk from its row of bodies in the state store, above all others. `keep`: the bodies come into memory. @throws Error when the row is no row of
-   * bodies
-   */
+  /** Appends a page from its stored bodies row. Throws if the row is malformed. */
   load(baseId: number, value: Buffer, keepBodies: boolean): void {
     const page = new MessagePage(this.name, baseId, this.#context, this.#totals.stateCounts);
     page.load(value, keepBodies);
@@ -70,7 +62,7 @@ export class Backlog {
     this.#adjustCounts(page.liveCount, page.bytes);
   }
 
-  /** Takes over the row of states of the chunk that was loaded last. @throws Error when the row is no row of states */
+  /** Applies a stored states row to the page that was loaded last. Throws if the row is malformed. */
   loadStates(baseId: number, value: Buffer): void {
     const page = this.pages[this.pages.length - 1];
     if (page?.baseId !== baseId) throw new Error('a row of message states has no preceding row of messages');
@@ -80,7 +72,6 @@ export class Backlog {
     this.#adjustCounts(page.liveCount - liveCount, page.bytes - bytes);
   }
 
-  /** The first message that is ready. */
   firstReady(): LocatedMessage | undefined {
     if (this.readyCount === 0) return undefined;
     const page = this.#firstReadyPage();
@@ -95,7 +86,6 @@ export class Backlog {
     };
   }
 
-  /** Where a message is; undefined when it is not here. */
   find(id: number): MessageLocation | undefined {
     const pageIndex = this.#pageIndexOf(id);
     const page = this.pages[pageIndex];
@@ -103,13 +93,12 @@ export class Backlog {
     return page === undefined || slot === -1 ? undefined : { backlog: this, id, page, pageIndex, slot };
   }
 
-  /** The body of a message, not to be changed. */
+  /** Returns a message's body, loading it from the state store if necessary. The caller must not modify it. */
   bodyOf(page: MessagePage, slot: number): Buffer {
     page.ensureBodiesLoaded();
     return page.bodyAt(slot);
   }
 
-  /** Changes the state of a message that stays in the queue. */
   setState({ page, pageIndex, slot }: MessageLocation, record: StateRecord): void {
     const { readyCount } = page;
     page.setState(slot, record);
@@ -117,7 +106,6 @@ export class Backlog {
     this.#firstReadyIndex = Math.min(this.#firstReadyIndex, pageIndex);
   }
 
-  /** Removes a message. */
   remove({ page, pageIndex, slot }: MessageLocation): void {
     const length = page.lengthAt(slot);
     if (page.stateAt(slot) === STATES.ready) this.readyCount--;
@@ -128,7 +116,7 @@ export class Backlog {
       this.#discardPage(pageIndex, page);
   }
 
-  /** Messages with greater ids than `id`, ascending, in the states whose bits are set in `states`. No message may be added or removed meanwhile. */
+  /** Yields messages after `id` that match `stateMask`, ascending. Do not add or remove messages while iterating. */
   *messagesAfter(id: number, stateMask: number): IterableIterator<MessageLocation> {
     for (let pageIndex = this.#pageIndexOf(id); pageIndex < this.pages.length; pageIndex++) {
       const page = this.pages[pageIndex] as MessagePage;
@@ -138,7 +126,7 @@ export class Backlog {
     }
   }
 
-  /** The ids below `id` in the states whose bits are set, descending. No message may be added or removed meanwhile. */
+  /** Yields IDs below `id` that match `stateMask`, descending. Do not add or remove messages while iterating. */
   *idsBelow(id: number, stateMask: number): IterableIterator<number> {
     for (let pageIndex = Math.min(this.#pageIndexOf(id), this.pages.length - 1); pageIndex >= 0; pageIndex--) {
       const page = this.pages[pageIndex] as MessagePage;
@@ -147,18 +135,18 @@ export class Backlog {
     }
   }
 
-  /** How long some of the messages have been ready, ms. For messages that were read back from the state store, it may have been longer. */
+  /** Approximate time that the first ready message has waited, in ms. Can be too low after a restart. */
   readyAge(now: number): number {
     return this.readyCount === 0 ? 0 : this.#firstReadyPage().readyAge(now);
   }
 
-  /** Some message must be ready. Chunks without one, of dead letters for example, are skipped only once. */
+  /** Requires a ready message. Remembers its position, so pages of dead letters, for example, are skipped only once. */
   #firstReadyPage(): MessagePage {
     while (this.pages[this.#firstReadyIndex]?.readyCount === 0) this.#firstReadyIndex++;
     return this.pages[this.#firstReadyIndex] as MessagePage;
   }
 
-  /** The rows of all messages, by id, as a new queue would store them: the same whatever was added, removed and stored before. */
+  /** Yields the rows that a new queue with the same messages would store, so they do not depend on history. */
   *rows(): IterableIterator<[Buffer, Buffer]> {
     const context = new StoreContext<MessagePage, Backlog>(() => undefined);
     let currentPage: MessagePage | undefined;
@@ -174,12 +162,11 @@ export class Backlog {
     yield* encodePageRows(currentPage);
   }
 
-  /** True while consumed messages allow that more bodies are fetched. */
   get canPrefetch(): boolean {
     return this.#prefetchCredit > 0;
   }
 
-  /** Reads bodies at the front into memory, chunk by chunk, as far ahead as consumed messages allow, until `bytes_max` is passed. Returns the bytes fetched. */
+  /** Loads front pages into memory until the credit or `bytes_max` is used up. Returns the bytes loaded. */
   prefetch(bytes_max: number): number {
     let fetched = 0;
     let bytesAhead = 0;
@@ -198,13 +185,12 @@ export class Backlog {
     return fetched;
   }
 
-  /** Gives back the memory that was kept for the next message: the queue is empty and forgotten. */
+  /** Frees the page that an empty backlog keeps for its next message. */
   dispose(): void {
     const last = this.pages.pop();
     last?.dispose();
   }
 
-  /** Counts messages that were added, or removed when the numbers are negative, and the bytes of their bodies. */
   #adjustCounts(messages: number, bytes: number): void {
     if (this.#totals.size === 0) this.#context.nonEmptyQueueCount++;
     this.size += messages;
@@ -219,13 +205,12 @@ export class Backlog {
     this.#prefetchCredit = Math.min(this.#prefetchCredit + bytes, PREFETCH_BYTES_MAX);
   }
 
-  /** The chunk that takes the next message. */
   #pageForAppend(id: number, length: number): MessagePage {
     const pageIndex = this.pages.length - 1;
     const last = this.pages[pageIndex];
     if (last?.canAppend(id, length)) return last;
     if (last?.liveCount === 0) this.#discardPage(pageIndex, last);
-    // Most queues are short. One that has filled a chunk is likely to fill the next.
+    // Most queues are short, but a queue that has filled one page will probably fill the next, so preallocate for it.
     const page = new MessagePage(this.name, id, this.#context, this.#totals.stateCounts, last?.arena.usedBytes);
     this.pages.push(page);
     return page;
@@ -238,7 +223,6 @@ export class Backlog {
     page.dispose();
   }
 
-  /** The index of the chunk that would have the message. */
   #pageIndexOf(id: number): number {
     const second = this.pages[1];
     if (second === undefined || id < second.baseId) return 0;
@@ -253,7 +237,7 @@ export class Backlog {
   }
 }
 
-/** The rows of a chunk that was never written. */
+/** Encodes the rows of a message page that has never been stored. */
 function encodePageRows(page: MessagePage | undefined): [Buffer, Buffer][] {
   const rows: [Buffer, Buffer][] = [];
   page?.beginCheckpoint();

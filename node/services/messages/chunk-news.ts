@@ -1,16 +1,14 @@
 /**
- * What a cut has to write of a chunk: its rows as they were at the cut, while messages come and go. Bodies never change and stay in the arena until they are
- * written; states are copied when the first one is about to change.
+ * The rows of a message page that a checkpoint must write, as they were when the checkpoint began. Bodies are immutable
+ * and stay in the arena until they are written. Message states are copied just before the first change.
  */
 import type { RowSink } from '../part.js';
 import type { BodyArena } from './arena.js';
 import { BODY_LENGTH, BODY_OFFSET, ID_OFFSET, type PageIndex } from './row-index.js';
 import { BodiesRowWriter, encodePageKey, encodeStatesRow, ROW_KIND } from './rows.js';
 
-/** What happens to a row of the state store. */
 export type RowChange = 'none' | 'put' | 'delete';
 
-/** Where the rows of a chunk are made from. */
 export interface PageSource {
   readonly queue: string;
   readonly baseId: number;
@@ -18,7 +16,6 @@ export interface PageSource {
   readonly arena: BodyArena;
 }
 
-/** The rows of a chunk that are still to be written. */
 export class PageChanges {
   readonly #source: PageSource;
   readonly #slotCount: number;
@@ -27,7 +24,7 @@ export class PageChanges {
   readonly #statesChange: RowChange;
   #capturedStates: Buffer | undefined;
 
-  /** `rows`: number of slots that the rows cover. When the bodies are written, every slot has a message, and `bytes` is the length of all bodies. */
+  /** If the bodies row is written, each of the `slotCount` slots must hold a message, and `bytes` is their total. */
   constructor(source: PageSource, slotCount: number, bytes: number, bodiesChange: RowChange, statesChange: RowChange) {
     this.#source = source;
     this.#slotCount = slotCount;
@@ -36,12 +33,12 @@ export class PageChanges {
     this.#statesChange = statesChange;
   }
 
-  /** Copies the states if they are still to be written: one of them is about to change. */
+  /** Must be called before a message state changes, so that the checkpoint writes the earlier states. */
   captureStates(): void {
     if (this.#statesChange === 'put') this.#capturedStates ??= this.#encodeCurrentStates();
   }
 
-  /** Writes rows until `out` is full. True when none is left. */
+  /** Writes the pending rows until `out` is full. Returns true if all rows have been written. */
   writeRows(out: RowSink): boolean {
     const { queue, baseId } = this.#source;
     if (this.#bodiesChange !== 'none') {
@@ -60,7 +57,7 @@ export class PageChanges {
     return true;
   }
 
-  /** Bodies are in the order of their slots, but bodies of removed messages may be between them. */
+  /** Copies bodies in contiguous ranges: they are in slot order, but removed messages can leave gaps between them. */
   #writeBodies(allocate: (bytes: number) => Buffer): void {
     const { index, arena } = this.#source;
     const writer = new BodiesRowWriter(this.#slotCount, this.#bytes, allocate);

@@ -1,8 +1,8 @@
 /**
- * Neighbouring messages of one queue: an index in one typed array, and their bodies in an arena. No message has an object of its own on the heap.
+ * A page of consecutive messages of one queue: a typed-array index and an arena of bodies, with no object per message.
  *
- * In the state store a chunk is two rows: one with the bodies, and one with the states of the messages since the bodies were written (rows.ts). Removing a
- * message changes only the second row; the first is written again only while it is small and messages are added.
+ * The state store has two rows per page: the bodies, and the message states that have changed since. Removing a message
+ * changes only the states row. The bodies row is rewritten for new messages only while it is small.
  */
 import type { RowSink } from '../part.js';
 import { ARENA_BYTES_MAX, BodyArena } from './arena.js';
@@ -23,22 +23,17 @@ import { BodiesRow, decodeStatesRow, encodePageKey, MESSAGE_HEADER_BYTES, ROW_KI
 import { BLOCKED, BLOCKED_DUE_TIME, NEW_BITS, REMOVED_BITS, STATES, stateOf } from './states.js';
 import type { StateCounts } from './tally.js';
 
-/** Most messages in a chunk. */
 const PAGE_MESSAGES_MAX = 256;
 /**
- * A chunk that was as full as this when it was stored takes no more messages. A larger share makes a cut write more bytes again for a few new messages; a
- * smaller one leaves small chunks in a queue whose messages trickle in.
+ * A page that is this full when it is stored accepts no more messages. A higher ratio makes checkpoints rewrite more
+ * bytes for a few new messages. A lower ratio leaves small pages in a queue that fills slowly.
  */
 const SEAL_FILL_RATIO = 1 / 4;
-/**
- * A chunk with a smaller share of its messages left is written again at the next cut if its bodies are in memory: one dead message must not hold the place of
- * all others.
- */
+/** A checkpoint rewrites a resident page with a lower ratio of live messages, so one dead letter cannot pin it. */
 const SPARSE_RATIO = 1 / 8;
-/** What a changed state adds to the ledger's `dirty`. */
 const DIRTY_BYTES_PER_STATE_CHANGE = 1;
 
-/** The state of a message: its state word (states.ts) and its times (row-index.ts). */
+/** The full state of a message: its state bits and the values of its time columns in `PageIndex`. */
 export interface StateRecord {
   readonly bits: number;
   readonly due: number;
@@ -46,58 +41,49 @@ export interface StateRecord {
   readonly expiry: number;
 }
 
-/** A new message: nobody has had it, and its state does not change by itself. */
+/** The state of a new message: ready, never delivered, and without a timer. */
 export const NEW_RECORD: StateRecord = { bits: NEW_BITS, due: 0, holder: 0, expiry: 0 };
 const REMOVED_RECORD: StateRecord = { bits: REMOVED_BITS, due: 0, holder: 0, expiry: 0 };
 
-/** Messages of one queue with ascending ids. Inside a chunk, a message goes by its index: its slot. */
 export class MessagePage implements PageSource {
   readonly queue: string;
-  /** No message in the chunk has a lower id. */
+  /** Lower bound of the message IDs in the page. */
   readonly baseId: number;
-  /** Messages in the chunk, whatever their states. */
   liveCount = 0;
-  /** Messages that are ready. */
   readyCount = 0;
-  /** Messages that workers have. */
   inFlightCount = 0;
-  /** Bytes of the bodies of all messages. */
   bytes = 0;
-  /** True while the bodies are only in the state store. */
+  /** True while the page's message bodies are only in the state store. */
   isEvicted = false;
   readonly context: StoreContext<MessagePage>;
   readonly arena: BodyArena;
   readonly index: PageIndex;
-  /** Since when there have always been ready messages, cluster time in ms; 0: not known. */
+  /** Cluster time in ms since which the page has always had a ready message. 0: unknown. */
   #readySince = 0;
-  /** For each clock, the time under which the chunk is among the timers: no state of its messages changes by itself before that. */
+  /** The page's timer on each clock. No message in the page is due before that time. */
   readonly #timerTimes: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
-  /** Messages of the queue by state. */
   readonly #counts: StateCounts;
-  /** No message is before this slot. */
+  /** All slots before this one hold removed messages. */
   #firstLiveSlot = 0;
-  /** No ready message is before this slot. */
+  /** No slot before this one holds a ready message. */
   #readyCursor = 0;
-  /** Messages whose state words have to be stored, because they are not as new. */
+  /** Number of messages that are neither new nor removed, and whose state bits must therefore be stored. */
   #nonDefaultCount = 0;
-  /** Slots below this one are in the stored row of bodies, or will be once the current cut is flushed. 0: there is no such row. */
+  /** Slots in the stored bodies row, including a checkpoint in progress. 0: the page has no such row. */
   #storedSlots = 0;
-  /** Messages that are not in the stored row of bodies. */
   #unstoredCount = 0;
-  /** True when a row of states is stored, or will be. */
+  /** True if the page has a states row in the state store or in the checkpoint in progress. */
   #hasStatesRow = false;
-  /** True when states have changed since that row was written. */
   #hasChangedStates = false;
   #isSealed = false;
   #dirtyGeneration = 0;
-  /** What the current cut has yet to write of this chunk. */
   #pendingChanges: PageChanges | undefined;
-  /** True when the current cut has written the rows of this chunk, but is not flushed yet. */
+  /** True if the current checkpoint has written the page's rows but has not been flushed yet. */
   #isAwaitingFlush = false;
-  /** True when the chunk is empty and stays so: it is kept only until its rows are written. */
+  /** True if the page is permanently empty, and exists only until a checkpoint has written its changes. */
   #isDisposed = false;
 
-  /** `counts`: messages of the queue by state; the chunk updates them. `expected`: bytes of bodies that are likely to come. */
+  /** The page updates its queue's `counts`. `expectedBytes` is a hint for the size of the body arena. */
   constructor(
     queue: string,
     baseId: number,
@@ -113,14 +99,13 @@ export class MessagePage implements PageSource {
     this.index = new PageIndex(context);
   }
 
-  /** True when a message with that id and a body of `length` bytes may be added behind the others. */
   canAppend(id: number, length: number): boolean {
     const { slotCount } = this.index;
     if (this.#isSealed || slotCount >= PAGE_MESSAGES_MAX || id - this.baseId > ID_OFFSET_MAX) return false;
     return slotCount === 0 || (this.isEvicted ? this.bytes : this.arena.usedBytes) + length <= ARENA_BYTES_MAX;
   }
 
-  /** Adds a message. Its id has to be above all others. The body is copied. */
+  /** Adds a message and copies its body. `id` must be higher than all other IDs in the page. */
   append(id: number, body: Buffer, record = NEW_RECORD): void {
     const { context } = this;
     this.ensureBodiesLoaded();
@@ -137,12 +122,12 @@ export class MessagePage implements PageSource {
     this.#markDirty();
   }
 
-  /** The slot of the first ready message; there has to be one. */
+  /** The page must have a ready message. */
   firstReadySlot(): number {
     return this.#readyCursor;
   }
 
-  /** The slot of the next ready message behind a slot, or -1. */
+  /** Returns the slot of the first ready message after `slot`, or -1. */
   nextReadySlot(slot: number): number {
     const { index } = this;
     for (let candidate = slot + 1; candidate < index.slotCount; candidate++)
@@ -150,18 +135,17 @@ export class MessagePage implements PageSource {
     return -1;
   }
 
-  /** The slot of a message, or -1 when it is not here. */
+  /** Returns the slot of the message with this ID, or -1. */
   findSlot(id: number): number {
     const slot = this.index.find(id - this.baseId);
     return slot !== -1 && this.index.get(slot, STATE_BITS) !== REMOVED_BITS ? slot : -1;
   }
 
-  /** The state of a message (states.ts). */
   stateAt(slot: number): number {
     return stateOf(this.index.get(slot, STATE_BITS));
   }
 
-  /** Like `stateAt`, but returns BLOCKED for a message that waits for its message group. */
+  /** Like `stateAt`, but returns `BLOCKED` for a message that waits for its message group. */
   effectiveStateAt(slot: number): number {
     const state = this.stateAt(slot);
     return state === STATES.delayed && this.dueAt(slot) === BLOCKED_DUE_TIME ? BLOCKED : state;
@@ -175,12 +159,11 @@ export class MessagePage implements PageSource {
     return this.index.get(slot, BODY_LENGTH);
   }
 
-  /** The body, as a slice of the arena: not to be changed. The bodies must be in memory. */
+  /** Returns a slice of the arena, which the caller must not modify. The page's bodies must be in memory. */
   bodyAt(slot: number): Buffer {
     return this.arena.slice(this.index.get(slot, BODY_OFFSET), this.index.get(slot, BODY_LENGTH));
   }
 
-  /** The state and the times of a message. */
   recordAt(slot: number): StateRecord {
     const { index } = this;
     return {
@@ -191,12 +174,11 @@ export class MessagePage implements PageSource {
     };
   }
 
-  /** Changes the state of a message that stays in the chunk. */
   setState(slot: number, record: StateRecord): void {
     this.#applyStateAndMarkDirty(slot, record);
   }
 
-  /** The slot of the message whose state changes first by itself on that clock, or -1. */
+  /** Returns the slot of the message with the earliest timer on `clock`, or -1. */
   earliestDueSlot(clock: TimerClock): number {
     const { index } = this;
     let earliestSlot = -1;
@@ -210,12 +192,12 @@ export class MessagePage implements PageSource {
     return earliestSlot;
   }
 
-  /** When the state of a message changes by itself, on the clock of its state, ms; 0: never. */
+  /** The time at which the message's timer fires, in ms on the clock of its state. 0: no timer. */
   dueAt(slot: number): number {
     return this.index.getTime(slot, DUE_TIME);
   }
 
-  /** Sets the time under which the chunk is among the timers of a clock; Infinity: it is not among them. */
+  /** Sets the page's timer on `clock`. Infinity cancels the timer. */
   setTimer(clock: TimerClock, time: number): void {
     const { queue, baseId } = this;
     const timers = this.context.timers[clock];
@@ -224,26 +206,24 @@ export class MessagePage implements PageSource {
     if (time < Number.POSITIVE_INFINITY) timers.put([time, queue, baseId], this);
   }
 
-  /** Calls `visit` for each message that a worker has, with the worker's session. */
   forEachInFlight(visit: (id: number, session: number) => void): void {
     if (this.inFlightCount === 0) return;
     for (let slot = 0; slot < this.index.slotCount; slot++)
       if (this.stateAt(slot) === STATES.taken) visit(this.idAt(slot), this.index.getTime(slot, HOLDER));
   }
 
-  /** How long some of the messages have been ready, ms. For messages that were read back from the state store, it may have been longer. */
+  /** How long the page has had ready messages, in ms. Can be too low if the page was loaded from the state store. */
   readyAge(now: number): number {
     if (this.#readySince === 0) this.#readySince = now;
     return Math.max(0, now - this.#readySince);
   }
 
-  /** Removes a message. */
   remove(slot: number): void {
     const { context } = this;
     const length = this.lengthAt(slot);
     this.#applyStateAndMarkDirty(slot, REMOVED_RECORD);
     if (slot >= this.#storedSlots) {
-      // The state store never hears of a message that was added and removed between two cuts.
+      // A message that is added and removed between two checkpoints is never written to the state store.
       this.#unstoredCount--;
       context.dirtyBytes -= MESSAGE_HEADER_BYTES + length;
     }
@@ -253,7 +233,7 @@ export class MessagePage implements PageSource {
     if (slot === this.#firstLiveSlot) this.#firstLiveSlot = this.#nextLiveSlot(slot + 1);
   }
 
-  /** All messages, ascending. Bodies that are in the state store are read from there, and not kept in memory. */
+  /** Yields all messages in ID order. Evicted bodies are read from the state store, but are not cached. */
   *messages(): IterableIterator<[id: number, body: Buffer, record: StateRecord]> {
     const row = this.isEvicted ? this.#readBodiesRow() : undefined;
     let bodyOffset = 0;
@@ -266,7 +246,7 @@ export class MessagePage implements PageSource {
     }
   }
 
-  /** Retires an empty chunk that gets no more messages: it is kept only until its rows are written. */
+  /** Disposes of a permanently empty page. Its memory is freed once a checkpoint in progress has written its rows. */
   dispose(): void {
     this.#isDisposed = true;
     for (const clock of Object.values(CLOCKS)) this.setTimer(clock, Number.POSITIVE_INFINITY);
@@ -274,12 +254,12 @@ export class MessagePage implements PageSource {
     if (this.#pendingChanges === undefined) this.#freeMemory();
   }
 
-  /** True when the state store has the chunk, or will once the current cut is flushed. */
+  /** True if the page is in the state store or in the checkpoint in progress. */
   get isStored(): boolean {
     return this.#storedSlots > 0;
   }
 
-  /** True when the bodies may leave memory: the state store has all of them. */
+  /** True if the bodies are in memory and the state store has all of them. */
   get isEvictable(): boolean {
     return (
       this.arena.allocatedBytes > 0 &&
@@ -289,13 +269,12 @@ export class MessagePage implements PageSource {
     );
   }
 
-  /** Frees the memory of the bodies. */
   evictBodies(): void {
     this.arena.clear();
     this.isEvicted = this.liveCount > 0;
   }
 
-  /** Reads the bodies back into memory unless they are there. @throws Error when the state store does not have them as it should */
+  /** Loads evicted bodies back into memory. Throws if the stored row is missing or does not match the index. */
   ensureBodiesLoaded(): void {
     if (!this.isEvicted) return;
     const { index } = this;
@@ -311,7 +290,7 @@ export class MessagePage implements PageSource {
     this.isEvicted = false;
   }
 
-  /** Loads a row of bodies. The bodies stay in the state store unless `keep` is true. @throws Error when the row is no row of bodies */
+  /** Builds the index from a stored bodies row. Throws if the row is malformed. */
   load(value: Buffer, keepBodies: boolean): void {
     const { index, context } = this;
     const row = new BodiesRow(value);
@@ -331,7 +310,7 @@ export class MessagePage implements PageSource {
     else this.isEvicted = true;
   }
 
-  /** Loads the row of states of this chunk. @throws Error when the row is no row of states */
+  /** Applies the page's stored states row. Throws if the row is malformed. */
   loadStates(value: Buffer): void {
     const { index, context } = this;
     decodeStatesRow(value, this.#storedSlots, (slot, bits, due, holder, expiry) => {
@@ -347,7 +326,7 @@ export class MessagePage implements PageSource {
       throw new Error('a row of message states marks all its messages as deleted, so it should not exist');
   }
 
-  /** Begins a cut: true when the chunk has rows to write. */
+  /** Captures the page's changes for a checkpoint. Returns true if there are rows to write. */
   beginCheckpoint(): boolean {
     const emptyStatesChange = this.#hasStatesRow ? 'delete' : 'none';
     if (this.liveCount === 0 && this.#storedSlots > 0) {
@@ -375,7 +354,7 @@ export class MessagePage implements PageSource {
     return this.#pendingChanges !== undefined;
   }
 
-  /** Writes the rows as they were at the cut, until `out` is full. True when none is left. */
+  /** Writes the rows captured for the checkpoint until `out` is full. Returns true if all have been written. */
   writeCheckpointRows(out: RowSink): boolean {
     if (this.#pendingChanges?.writeRows(out) === false) return false;
     this.#pendingChanges = undefined;
@@ -384,12 +363,10 @@ export class MessagePage implements PageSource {
     return true;
   }
 
-  /** The cut was flushed to the state store. */
   onCheckpointFlushed(): void {
     this.#isAwaitingFlush = false;
   }
 
-  /** Changes the state of a message, and marks it as news for the state store. */
   #applyStateAndMarkDirty(slot: number, record: StateRecord): void {
     if (slot < this.#storedSlots) {
       this.#pendingChanges?.captureStates();
@@ -400,7 +377,7 @@ export class MessagePage implements PageSource {
     this.#applyState(slot, record);
   }
 
-  /** Records the new state of a message, and updates all counts. */
+  /** Stores a message's new state and updates all counts, without marking the page for the next checkpoint. */
   #applyState(slot: number, { bits, due, holder, expiry }: StateRecord): void {
     const { index, context } = this;
     const oldBits = index.get(slot, STATE_BITS);
@@ -437,12 +414,12 @@ export class MessagePage implements PageSource {
       this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(slot);
   }
 
-  /** True when few messages are left, and the state store has not been told so. */
+  /** True if so few messages remain that the stored bodies row should be rewritten. */
   get #isSparse(): boolean {
     return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlots * SPARSE_RATIO;
   }
 
-  /** The first slot from `slot` on whose message was not removed, or the number of slots. */
+  /** Returns the first slot at or after `slot` whose message is not removed, or the slot count if there is none. */
   #nextLiveSlot(slot: number): number {
     const { index } = this;
     let candidate = slot;
@@ -467,7 +444,7 @@ export class MessagePage implements PageSource {
     this.index.clear();
   }
 
-  /** Reads the stored row of bodies. @throws Error when it is missing or another one: then more than this chunk is damaged */
+  /** Throws if the stored row is missing or does not match the index, which indicates corruption beyond this page. */
   #readBodiesRow(): BodiesRow {
     const { queue, baseId } = this;
     const value = this.context.readRow(encodePageKey(queue, baseId, ROW_KIND.bodies));
@@ -490,12 +467,11 @@ export class MessagePage implements PageSource {
   }
 }
 
-/** The clock that decides when a message in that state changes by itself. */
 function clockOf(state: number): TimerClock {
   return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;
 }
 
-/** True when one bit cannot tell the state: see `statesValue`. */
+/** True if the one-bit format of the states row (new or removed) cannot represent the state. */
 function isNonDefault(bits: number): boolean {
   return bits !== REMOVED_BITS && bits !== NEW_BITS;
 }

@@ -1,4 +1,4 @@
-/** The messages of one queue: a backlog for each priority. The highest priority is given out first. */
+/** The messages of one queue, in one backlog per priority. The highest priority is delivered first. */
 import { PRIORITY } from '../../../protocol/services/queues.js';
 import { compareNumbers } from '../keys.js';
 import { createIndex, type SortedIndex } from '../table.js';
@@ -8,15 +8,14 @@ import type { StoreContext } from './ledger.js';
 import { STATES } from './states.js';
 import { type MessageVolume, QueueTotals } from './tally.js';
 
-/** Separates the name of a queue from a priority other than the normal one, in the names of backlogs. No queue has it in its name. */
+/** Separates the queue name from a non-default priority in a backlog name. Queue names cannot contain it. */
 const PRIORITY_SEPARATOR = '\u0002';
 
-/** The name of the backlog for one priority of a queue. */
 function formatBacklogName(queue: string, priority: number): string {
   return priority === PRIORITY.normal ? queue : `${queue}${PRIORITY_SEPARATOR}${priority}`;
 }
 
-/** The queue and the priority of the backlog with that name. @throws Error when no backlog can have this name */
+/** Throws if `name` is not a valid backlog name. */
 export function parseBacklogName(name: string): { readonly queue: string; readonly priority: number } {
   const separatorIndex = name.lastIndexOf(PRIORITY_SEPARATOR);
   if (separatorIndex === -1) return { queue: name, priority: PRIORITY.normal };
@@ -31,13 +30,12 @@ export class MessageQueue {
   readonly name: string;
   readonly #context: StoreContext<MessagePage, Backlog>;
   readonly #totals: QueueTotals;
-  /** The priority of the message that was given out or found last: the next one is likely to have it too. */
+  /** Priority of the last message that was delivered or found. Lookups try that priority first. */
   #lastPriority: number = PRIORITY.normal;
-  /** By priority. */
   readonly #backlogsByPriority: (Backlog | undefined)[] = new Array(PRIORITY.highest + 1).fill(undefined);
   /**
-   * Backlogs of priorities above the highest, which schedules can fill before the switch. As in release 0.2.0, their
-   * messages count as ready but cannot be found or delivered. Undefined if there are none.
+   * Backlogs with a priority above the maximum, which schedules could create before `RULES_V4`. As in release 0.2.0,
+   * their messages count as ready but cannot be found or delivered.
    */
   #invalidPriorityBacklogs: SortedIndex<number, Backlog> | undefined;
 
@@ -47,42 +45,35 @@ export class MessageQueue {
     this.#totals = new QueueTotals(context.stateCounts);
   }
 
-  /** Messages, whatever their states. */
   get size(): number {
     return this.#totals.size;
   }
 
-  /** Bytes of all bodies. */
   get bytes(): number {
     return this.#totals.bytes;
   }
 
-  /** Messages that are ready. */
   get readyCount(): number {
     return this.countInState(STATES.ready);
   }
 
-  /** Messages in that state (states.ts). */
   countInState(state: number): number {
     return this.#totals.stateCounts.countInState(state);
   }
 
-  /** Dead messages. */
   get deadLetters(): MessageVolume {
     return this.#totals.stateCounts.deadLetters;
   }
 
-  /** Messages in the states whose bits are set. */
   countInStates(stateMask: number): number {
     return this.#totals.stateCounts.countInStates(stateMask);
   }
 
-  /** Adds a message. Its id has to be above all ids that this queue ever had. The body is copied. */
+  /** Adds a message and copies its body. `id` must be higher than every ID that the queue has ever had. */
   append(id: number, body: Buffer, priority: number = PRIORITY.normal, record = NEW_RECORD): void {
     this.getOrCreateBacklog(priority).append(id, body, record);
   }
 
-  /** The backlog of a priority, to add messages to. Makes it when it is missing. */
   getOrCreateBacklog(priority: number): Backlog {
     const isValid = priority <= PRIORITY.highest;
     const existing = isValid ? this.#backlogsByPriority[priority] : this.#invalidPriorityBacklogs?.get(priority);
@@ -96,12 +87,11 @@ export class MessageQueue {
     return backlog;
   }
 
-  /** True if the queue has messages with a priority above the highest. */
   get hasInvalidPriorities(): boolean {
     return this.#invalidPriorityBacklogs !== undefined;
   }
 
-  /** Removes a message with a priority above the highest and returns its body; undefined if there is none. */
+  /** Removes one message whose priority is above the maximum, if there is any, and returns its body. */
   shiftInvalidPriority(): Buffer | undefined {
     const [priority = 0, backlog] = this.#invalidPriorityBacklogs?.first() ?? [];
     const message = backlog?.firstReady();
@@ -116,7 +106,6 @@ export class MessageQueue {
     return body;
   }
 
-  /** The first ready message. */
   firstReady(): LocatedMessage | undefined {
     if (this.readyCount === 0) return undefined;
     for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {
@@ -128,12 +117,10 @@ export class MessageQueue {
     return undefined;
   }
 
-  /** The priority of a message. */
   priorityOf({ backlog }: MessageLocation): number {
     return this.#backlogsByPriority.indexOf(backlog);
   }
 
-  /** Where a message is; undefined when it is not here. */
   find(id: number): MessageLocation | undefined {
     const likelyMatch = this.#backlogsByPriority[this.#lastPriority]?.find(id);
     if (likelyMatch !== undefined) return likelyMatch;
@@ -146,24 +133,22 @@ export class MessageQueue {
     return undefined;
   }
 
-  /** The body of a message, not to be changed; undefined when the message is not here. */
+  /** Returns the body of a message, which the caller must not modify, or undefined if there is no such message. */
   findBody(id: number): Buffer | undefined {
     const location = this.find(id);
     return location?.backlog.bodyOf(location.page, location.slot);
   }
 
-  /** A message with its body; undefined when it is not here. */
   findMessage(id: number): LocatedMessage | undefined {
     const location = this.find(id);
     return location && { ...location, body: location.backlog.bodyOf(location.page, location.slot) };
   }
 
-  /** Changes the state of a message that stays in the queue. */
   setState(location: MessageLocation, record: StateRecord): void {
     location.backlog.setState(location, record);
   }
 
-  /** Removes a message; false when it is not here. */
+  /** Returns false if the queue has no message with this ID. */
   remove(id: number): boolean {
     const location = this.find(id);
     if (location === undefined) return false;
@@ -171,7 +156,6 @@ export class MessageQueue {
     return true;
   }
 
-  /** Removes the message at that place. */
   removeAt(location: MessageLocation): void {
     const { backlog } = location;
     backlog.remove(location);
@@ -180,7 +164,7 @@ export class MessageQueue {
     backlog.dispose();
   }
 
-  /** The messages behind a given one, in the order in which they are given out, with their priorities. See `Backlog.behind`. */
+  /** Yields [location, priority] in delivery order, after a given message. Do not add or remove while iterating. */
   *messagesAfter(
     fromPriority: number,
     id: number,
@@ -194,7 +178,7 @@ export class MessageQueue {
         yield [location, priority];
   }
 
-  /** The `most` highest ids below `id` in the states whose bits are set, descending, across all priorities. */
+  /** Returns the `limit` highest IDs below `id` that match `stateMask`, descending, across all priorities. */
   idsBelow(id: number, stateMask: number, limit: number): number[] {
     const ids: number[] = [];
     for (const backlog of this.#backlogsByPriority) {
@@ -204,12 +188,11 @@ export class MessageQueue {
     return ids.sort((a, b) => b - a).slice(0, limit);
   }
 
-  /** How long the oldest ready message has been ready, ms, roughly. For messages that were read back from the state store, it may have been longer. */
+  /** Approximate time that the oldest ready message has waited, in ms. Can be too low after a restart. */
   readyAge(now: number): number {
     return this.backlogs().reduce((age, backlog) => Math.max(age, backlog.readyAge(now)), 0);
   }
 
-  /** Calls `visit` for each message that a worker has, with the worker's session. */
   forEachInFlight(visit: (session: number) => void): void {
     if (this.countInState(STATES.taken) === 0) return;
     for (const { pages } of this.backlogs())
@@ -222,7 +205,7 @@ export class MessageQueue {
     return backlogs;
   }
 
-  /** Gives back the memory that was kept for the next message: the queue is empty and forgotten. */
+  /** Frees the pages that an empty queue keeps for its next messages. */
   dispose(): void {
     for (const backlog of this.backlogs()) backlog.dispose();
   }

@@ -1,9 +1,9 @@
 /**
- * The messages of all queues of a shard. They are the part of its tables that may outgrow memory.
+ * Stores the messages of all queues of a shard, which can exceed the available memory.
  *
- * Messages are kept, written and read in chunks. Their index is always in memory, 16 bytes a message. Bodies may leave memory once the state store has them, a
- * chunk at a time; they are read back when one is wanted, or a little before. Which bodies are in memory, and which messages share a chunk, differs between
- * replicas: so it must show in no answer and in no fingerprint.
+ * Messages are stored, written and read in pages. Their index is always in memory, at 16 bytes per message. Once the
+ * state store has a page's bodies, they can be evicted, and are reloaded on demand or by prefetching. Replicas differ
+ * in page boundaries and in which bodies are in memory, so neither may affect a response or a state digest.
  */
 import { compareStrings } from '../keys.js';
 import type { Instant } from '../machine.js';
@@ -16,93 +16,82 @@ import { MessageQueue, parseBacklogName } from './message-queue.js';
 import { PAGE_KEY, type ReadStoredRow, ROW_KIND } from './rows.js';
 import type { InFlightCounts, MessageVolume } from './tally.js';
 
-/** The name of the message store among the tables of its group. */
 export const MESSAGES_TABLE = 'messages';
 
-/** Most bytes that one queue may fetch before the next one has its turn. */
+/** Maximum number of bytes that one backlog prefetches before the next backlog is served. */
 const PREFETCH_SLICE_BYTES_MAX = 65_536;
-/** Empty queues that keep their memory, besides as many as there are filled ones. Most are filled again at once. */
+/** Empty queues that keep their memory, in addition to one per non-empty queue, because most are soon refilled. */
 const EMPTY_QUEUES_MAX = 256;
-/** When bodies have to leave memory, this share of the allowed bytes is freed in addition, so that it need not happen every time. */
+/** Eviction frees this fraction of the memory limit in addition to the excess, so that it runs less often. */
 const EVICTION_HEADROOM_RATIO = 1 / 16;
 
-/** A message whose state is due to change by itself. */
+/** A message whose timer is due: the end of a visibility timeout, a delay or an expiry period. */
 export interface DueMessage {
   readonly queue: string;
   readonly id: number;
-  /** How long ago the state was due to change, on the clock of the state, ms. */
+  /** Time since the message's timer was due, in ms on that timer's clock. */
   readonly overdue_ms: number;
 }
 
-/** The message of a chunk whose state changes first. */
 interface DueSlot {
   readonly page: MessagePage;
   readonly slot: number;
   readonly overdue_ms: number;
 }
 
-/** The messages of a shard, by (queue, id). */
 export class MessageStore implements RowStore {
-  /** True when all bodies stay in memory, because there is no state store that has them. */
+  /** True if there is no state store, so that all message bodies must stay in memory. */
   readonly #keepsAllBodies: boolean;
   readonly #context: StoreContext<MessagePage, Backlog>;
   readonly #queuesByName = new Map<string, MessageQueue>();
-  /** The chunks that the current cut has to write, by key; and the index of the next one. */
+  /** The pages that the current checkpoint must write, sorted by key. */
   #checkpointPages: readonly MessagePage[] | undefined;
   #nextPageToWrite = 0;
-  /** Bytes that bodies took when no more could leave memory: until that number changes, there is no need to try again. */
+  /** Eviction is not retried until resident bodies exceed this size, because the last attempt fell short. */
   #evictionRetryBytes = 0;
 
-  /**
-   * `read` reads a row of the state store; its key has no table name. It is called only for rows that exist. Without it, `shrink` must not be called.
-   */
+  /** `readRow` reads an existing state store row by its key without the table name. `evictBodies` requires it. */
   constructor(readRow?: ReadStoredRow) {
     this.#keepsAllBodies = readRow === undefined;
     this.#context = new StoreContext(readRow ?? (() => undefined));
   }
 
-  /** The messages of one queue; undefined when it has none and is forgotten. */
+  /** Can return undefined for a queue that has no messages. */
   find(queue: string): MessageQueue | undefined {
     return this.#queuesByName.get(queue);
   }
 
-  /** The messages of one queue, to add one. Valid until the next call for another queue, which may forget empty queues. */
+  /** The result is valid only until the next call for another queue, which can discard empty queues. */
   getOrCreate(queue: string): MessageQueue {
     const existing = this.#queuesByName.get(queue);
     if (existing !== undefined) return existing;
-    // At least half of the queues are empty now: so looking at all of them costs little for each one that was made.
+    // At least half of the queues are empty at this point, so the full scan has a low amortized cost per new queue.
     if (this.#queuesByName.size >= 2 * this.#context.nonEmptyQueueCount + EMPTY_QUEUES_MAX) this.#discardEmptyQueues();
     const created = new MessageQueue(queue, this.#context);
     this.#queuesByName.set(queue, created);
     return created;
   }
 
-  /** All queues that have messages. Their order has no meaning. */
+  /** Yields the queues that have messages, in no particular order. */
   *nonEmptyQueues(): IterableIterator<MessageQueue> {
     for (const queue of this.#queuesByName.values()) if (queue.size > 0) yield queue;
   }
 
-  /** Messages of all queues in the states whose bits are set. */
   countInStates(stateMask: number): number {
     return this.#context.stateCounts.countInStates(stateMask);
   }
 
-  /** Dead messages of all queues. */
   get deadLetters(): MessageVolume {
     return this.#context.stateCounts.deadLetters;
   }
 
-  /**
-   * How long the oldest ready message of all queues has been ready, ms, roughly. For messages that were read back from the state store, it may have been
-   * longer.
-   */
+  /** Approximate time that the oldest ready message of any queue has waited, in ms. Can be too low after a restart. */
   readyAge(now: number): number {
     let age = 0;
     for (const queue of this.nonEmptyQueues()) age = Math.max(age, queue.readyAge(now));
     return age;
   }
 
-  /** Sets the cluster time, ms. */
   setTime(time: number): void {
     this.#context.now = time;
   }
@@ -111,15 +100,12 @@ export class MessageStore implements RowStore {
     return this.#context.now;
   }
 
-  /** No message changes by itself before this time of the clock. */
+  /** A lower bound of the time at which the next message timer on `clock` is due. */
   nextTimerTime(clock: TimerClock): number {
     return earliest(this.#context.timers[clock]);
   }
 
-  /**
-   * The message that was due first to change by itself; undefined when none is due. Of several that were due at the same time, the one whose backlog and id
-   * come first.
-   */
+  /** Returns the message whose timer is the most overdue, if any. Backlog name and message ID break ties. */
   firstDue({ time, date }: Instant): DueMessage | undefined {
     const byClusterTime = this.#firstDueOnClock(CLOCKS.counted, time);
     const byWallClock = this.#firstDueOnClock(CLOCKS.date, date);
@@ -132,12 +118,11 @@ export class MessageStore implements RowStore {
     return { queue: parseBacklogName(page.queue).queue, id: page.idAt(slot), overdue_ms };
   }
 
-  /** How many messages each session has taken. */
   get inFlight(): InFlightCounts {
     return this.#context.inFlight;
   }
 
-  /** Messages that workers of these sessions have: queue, id and session, in this order. */
+  /** Returns the in-flight messages of these sessions, sorted by queue and ID. */
   inFlightMessagesOf(sessions: ReadonlySet<number>): (readonly [queue: string, id: number, session: number])[] {
     const messages: (readonly [string, number, number])[] = [];
     let inFlightCount = 0;
@@ -154,12 +139,11 @@ export class MessageStore implements RowStore {
     return this.#context.messageCount;
   }
 
-  /** Bytes of all bodies, in memory or not. */
+  /** Total size of all message bodies, including evicted ones. */
   get bytes(): number {
     return this.#context.bytes;
   }
 
-  /** Queues with messages. */
   get nonEmptyQueueCount(): number {
     return this.#context.nonEmptyQueueCount;
   }
@@ -172,12 +156,10 @@ export class MessageStore implements RowStore {
     return this.#context.nonDefaultCount > 0 ? 3 : ROWS_VERSION.oldest;
   }
 
-  /** Bytes of memory that bodies take. */
   get resident(): number {
     return this.#context.residentBytes;
   }
 
-  /** Bytes of memory that the index takes. It always stays in memory. */
   get indexed(): number {
     return this.#context.indexBytes;
   }
@@ -225,8 +207,8 @@ export class MessageStore implements RowStore {
   }
 
   /**
-   * Frees the memory of bodies that the state store has, whole chunks at a time, until bodies take `bytes_max` or no more can be freed. Bodies that will be
-   * consumed last go first. To be called after a cut was flushed, and when `resident` has grown.
+   * Evicts stored bodies page by page until they fit in `bytes_max` or none is evictable, starting with those that will
+   * be consumed last. Call this after a checkpoint is flushed, and when `residentBytes` has grown.
    */
   evictBodies(bytes_max: number): void {
     if (this.#context.residentBytes <= Math.max(bytes_max, this.#evictionRetryBytes)) return;
@@ -249,8 +231,8 @@ export class MessageStore implements RowStore {
   }
 
   /**
-   * Reads bodies back into memory that will be wanted soon: those at the front of queues that were consumed lately, in proportion to what was consumed. Exceeds
-   * `bytes_max` by at most one chunk. Returns the bytes that were read.
+   * Loads bodies at the front of recently consumed queues, in proportion to their consumption. Exceeds `bytes_max` by
+   * at most one page. Returns the number of bytes loaded.
    */
   prefetch(bytes_max: number): number {
     const { prefetchQueue } = this.#context;
@@ -259,13 +241,12 @@ export class MessageStore implements RowStore {
       if (remainingBytes <= 0) break;
       prefetchQueue.delete(backlog);
       remainingBytes -= backlog.prefetch(Math.min(remainingBytes, PREFETCH_SLICE_BYTES_MAX));
-      // The backlog's next turn comes after those of the others, in this loop if bytes are left by then.
+      // Round robin: the backlog goes to the end of the set, and this loop reaches it again if bytes remain.
       if (backlog.canPrefetch) prefetchQueue.add(backlog);
     }
     return bytes_max - remainingBytes;
   }
 
-  /** The first message that is due to change by itself on that clock; undefined when none is due. */
   #firstDueOnClock(clock: TimerClock, now: number): DueSlot | undefined {
     const timers = this.#context.timers[clock];
     for (;;) {
@@ -275,7 +256,7 @@ export class MessageStore implements RowStore {
       if (timerTime > now) return undefined;
       const slot = page.earliestDueSlot(clock);
       const due = slot === -1 ? Number.POSITIVE_INFINITY : page.dueAt(slot);
-      // The chunk may be registered for a change that no longer comes: acknowledgements leave it to this loop to correct the timer.
+      // Acknowledgements do not update a page's timer, so the timer can be too early and is corrected here.
       if (due !== timerTime) page.setTimer(clock, due);
       const [, earliestPage] = timers.first() ?? [];
       if (due <= now && earliestPage === page) return { page, slot, overdue_ms: now - due };
@@ -291,7 +272,6 @@ export class MessageStore implements RowStore {
   }
 }
 
-/** True when `a` was due before `b`, or at the same time and comes first in order. */
 function isDueBefore(a: DueSlot, b: DueSlot): boolean {
   const order = compareTimerKeys(
     [-a.overdue_ms, a.page.queue, a.page.baseId],

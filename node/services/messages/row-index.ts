@@ -1,23 +1,20 @@
-/** The index of a chunk: its messages as numbers in one typed array, so that no message has an object of its own on the heap. */
+/** The index of a message page. It stores messages as columns of typed arrays, to avoid a heap object per message. */
 import { NEW_BITS, REMOVED_BITS } from './states.js';
 
-/** Columns that every message has, 32 bits each. The id, counted from the base of the chunk. */
+/** 32-bit column: the message ID minus the base ID of the page. */
 export const ID_OFFSET = 0;
-/** Bytes of the body. */
 export const BODY_LENGTH = 1;
-/** Where the body is in the arena, while the bodies are in memory. */
+/** 32-bit column: the offset of the message body in the arena. Valid only while the page's bodies are in memory. */
 export const BODY_OFFSET = 2;
-/** The state word (states.ts). */
 export const STATE_BITS = 3;
 
-/** Columns that some messages have in addition, 64 bits each. The cluster time at which the state changes by itself, ms; 0: never. */
+/** Optional 64-bit column: when the message's timer fires, in ms on the clock of its state. 0: never. */
 export const DUE_TIME = 0;
-/** The session of the worker that has the message; for a message that repeats, its interval in ms. */
+/** Optional 64-bit column: the session of an in-flight message, or the interval of a recurring message in ms. */
 export const HOLDER = 1;
-/** When the message expires unless somebody has it, cluster time in ms; for a message that repeats, how many ms after it appeared. 0: never. */
+/** Optional 64-bit column: when an undelivered message expires, in ms (0: never). If recurring, each copy's TTL. */
 export const EXPIRY = 2;
 
-/** The greatest offset that a column can hold. */
 export const ID_OFFSET_MAX = 0xffffffff;
 
 type IndexColumn = typeof ID_OFFSET | typeof BODY_LENGTH | typeof BODY_OFFSET | typeof STATE_BITS;
@@ -25,25 +22,22 @@ type IndexColumn = typeof ID_OFFSET | typeof BODY_LENGTH | typeof BODY_OFFSET | 
 type TimeColumn = typeof DUE_TIME | typeof HOLDER | typeof EXPIRY;
 
 const COLUMN_COUNT = 4;
-/** Numbers of 64 bits for each message that has times. */
 const TIME_COLUMN_COUNT = 3;
-/** Room for messages at first; then it doubles. V8 keeps this few numbers in the array object itself. */
+/** Initial capacity in messages, which then doubles. V8 stores a typed array this small inline in its object. */
 const SLOTS_MIN = 4;
-/** When removed messages are taken out, the room shrinks if it is at least this many times what the remaining messages need. */
+/** Compaction shrinks the arrays if their capacity is at least this multiple of the remaining messages. */
 const SHRINK_FACTOR = 4;
 const NO_COLUMNS = new Uint32Array(0);
 const NO_TIMES = new Float64Array(0);
 
-/** Messages by their slots 0, 1, 2, ..., ascending by offset, including removed ones. */
+/** Slots are numbered from 0 in ascending ID order. Removed messages keep their slots until `compact` runs. */
 export class PageIndex {
-  /** Number of slots. */
   slotCount = 0;
   readonly #usage: { indexBytes: number };
   #columns = NO_COLUMNS;
-  /** Empty until a message has a time. */
+  /** The optional 64-bit columns. Allocated when the first message needs one. */
   #times = NO_TIMES;
 
-  /** `books` counts the memory. */
   constructor(usage: { indexBytes: number }) {
     this.#usage = usage;
   }
@@ -56,7 +50,6 @@ export class PageIndex {
     this.#columns[slot * COLUMN_COUNT + column] = value;
   }
 
-  /** True when some messages may have times. */
   get hasTimes(): boolean {
     return this.#times.length > 0;
   }
@@ -74,7 +67,6 @@ export class PageIndex {
     this.#times[slot * TIME_COLUMN_COUNT + column] = value;
   }
 
-  /** Adds a message behind the others. */
   add(idOffset: number, length: number, bodyOffset: number): void {
     const start = this.slotCount * COLUMN_COUNT;
     if (start >= this.#columns.length) this.reserve(Math.max(2 * this.slotCount, SLOTS_MIN));
@@ -86,9 +78,9 @@ export class PageIndex {
     this.slotCount++;
   }
 
-  /** The slot of the message with that offset, or -1. */
+  /** Returns the slot of the message with this ID offset, or -1. */
   find(idOffset: number): number {
-    // Offsets rise by at least one, so the message cannot be behind the slot with that number, and is mostly right there.
+    // ID offsets strictly increase, so a message's slot is at most its ID offset, and usually equals it.
     let high = Math.min(this.slotCount - 1, idOffset);
     if (high < 0) return -1;
     let low = this.get(high, ID_OFFSET) === idOffset ? high : 0;
@@ -100,7 +92,7 @@ export class PageIndex {
     return this.get(low, ID_OFFSET) === idOffset ? low : -1;
   }
 
-  /** Takes out removed messages: the others move up. */
+  /** Drops the slots of removed messages, which renumbers the remaining slots. */
   compact(): void {
     const columns = this.#columns;
     const times = this.#times;
@@ -120,12 +112,10 @@ export class PageIndex {
       this.#resize(Math.max(liveCount, SLOTS_MIN));
   }
 
-  /** Makes room for that many messages. */
   reserve(capacity: number): void {
     if (capacity * COLUMN_COUNT > this.#columns.length) this.#resize(capacity);
   }
 
-  /** Gives the memory back. No messages are left. */
   clear(): void {
     this.#usage.indexBytes -= this.#columns.byteLength + this.#times.byteLength;
     this.#columns = NO_COLUMNS;

@@ -1,53 +1,47 @@
 /**
- * The rows of messages in the state store. A chunk has one row with the bodies, written when its messages are new and then left alone, and one with the states
- * of the messages, once some of them have changed.
+ * The stored formats of a message page: a bodies row, written while its messages are new, and a states row, written
+ * once any message state has changed. The first byte of each row is its format number, counted per kind of row.
  */
 import { tupleKey } from '../keys.js';
 import { DUE_TIME, EXPIRY, HOLDER, type PageIndex, STATE_BITS } from './row-index.js';
 import { isValidStateBits, NEW_BITS, REMOVED_BITS } from './states.js';
 
-/** Reads the value of a row in the state store, synchronously; undefined when there is no such row. */
+/** Synchronously reads a row from the state store. Returns undefined if the row does not exist. */
 export type ReadStoredRow = (key: Buffer) => Buffer | undefined;
 
-/** (queue, base of the chunk, kind of row). */
+/** (backlog name, base ID of the page, kind of row). */
 export const PAGE_KEY = tupleKey('string', 'number', 'number');
 
-/** The kinds of rows of a chunk, in the order of their keys. */
 export const ROW_KIND = { bodies: 0, states: 1 } as const;
 export type PageRowKind = (typeof ROW_KIND)[keyof typeof ROW_KIND];
 
-/** The first byte of a value tells its format. Each kind of row has formats of its own. Format of a row of bodies. */
 const BODIES_FORMAT = 1;
-/** Format of a row of states: a bit for each message tells whether it was removed. */
+/** Format of a states row with one bit per message, which is set if the message was removed. */
 const REMOVED_BITMAP_FORMAT = 1;
-/** Format of a row of states: the state word of each message. */
 const STATE_BITS_FORMAT = 2;
-/** Format of a row of states: the state words of all messages, then their times (row-index.ts). */
+/** Format of a states row with the state bits of all messages, followed by their time columns. */
 const STATE_TIMES_FORMAT = 3;
 
-/** The format and the number of messages. */
+/** The header of a bodies row: the format number (1 byte) and the message count (2 bytes). */
 const HEADER_BYTES = 3;
-/** Bytes of a number in a column. */
 const UINT32_BYTES = 4;
-/** The times of a message, 8 bytes each. */
 const TIME_COLUMNS = [DUE_TIME, HOLDER, EXPIRY] as const;
 const TIME_BYTES = 8;
-/** Bytes for each message before the bodies: its id, counted from the base, and the length of its body. */
+/** Bytes per message in a bodies row, excluding the body: its ID offset and its body length. */
 export const MESSAGE_HEADER_BYTES = 2 * UINT32_BYTES;
 
-/** The key of a chunk's row, in a buffer of its own. */
 export function encodePageKey(queue: string, baseId: number, kind: PageRowKind): Buffer {
   return PAGE_KEY.encode([queue, baseId, kind]);
 }
 
-/** Writes a row of bodies: head, ids, lengths, bodies. `count` is the number of messages, `bytes` the length of all bodies. */
+/** Writes a bodies row: header, ID offsets, body lengths, then the bodies. */
 export class BodiesRowWriter {
   readonly #value: Buffer;
   readonly #lengthsDistance: number;
   #headerPosition = HEADER_BYTES;
   #bodyPosition: number;
 
-  /** `room` returns memory of the wanted size. */
+  /** `count` is the number of messages, and `bytes` is the total size of their bodies. */
   constructor(count: number, bytes: number, allocate: (bytes: number) => Buffer) {
     const bodiesStart = HEADER_BYTES + count * MESSAGE_HEADER_BYTES;
     this.#value = allocate(bodiesStart + bytes);
@@ -57,7 +51,6 @@ export class BodiesRowWriter {
     this.#value.writeUInt16LE(count, 1);
   }
 
-  /** Adds the id and the length of the next message. */
   addHeader(idOffset: number, length: number): void {
     const headerPosition = this.#headerPosition;
     this.#value.writeUInt32LE(idOffset, headerPosition);
@@ -65,21 +58,18 @@ export class BodiesRowWriter {
     this.#headerPosition = headerPosition + UINT32_BYTES;
   }
 
-  /** Adds the next bodies, of one message or of several. */
   appendBodies(bodies: Buffer): void {
     this.#bodyPosition += bodies.copy(this.#value, this.#bodyPosition);
   }
 }
 
-/** Reads a row of bodies. */
 export class BodiesRow {
-  /** Number of messages. */
   readonly count: number;
-  /** All bodies, one after the other: a slice of the value. */
+  /** All message bodies concatenated, as a slice of the row. */
   readonly bodies: Buffer;
   readonly #value: Buffer;
 
-  /** @throws Error when the value is no row of bodies, or has another format */
+  /** @throws Error if `value` is not a valid bodies row in a supported format */
   constructor(value: Buffer) {
     checkFormat(value, BODIES_FORMAT, 'messages are');
     const count = value.length < HEADER_BYTES ? 0 : value.readUInt16LE(1);
@@ -107,10 +97,7 @@ export class BodiesRow {
   }
 }
 
-/**
- * The row of states for the first `count` messages of an index. While each message is either new or removed, one bit for each is enough: earlier releases can
- * read that too.
- */
+/** Encodes the first `count` slots. If all are new or removed, uses the one-bit format that older releases read. */
 export function encodeStatesRow(index: PageIndex, count: number): Buffer {
   let format = REMOVED_BITMAP_FORMAT;
   for (let slot = 0; slot < count; slot++) {
@@ -139,7 +126,7 @@ export function encodeStatesRow(index: PageIndex, count: number): Buffer {
   return value;
 }
 
-/** Calls `visit` with the state word and the times of each of `count` messages. @throws Error when the value is no row of states, or has another format */
+/** Calls `visit` with the state of each of `count` messages. Throws if the row is malformed or its format unknown. */
 export function decodeStatesRow(
   value: Buffer,
   count: number,
@@ -172,7 +159,6 @@ export function decodeStatesRow(
   }
 }
 
-/** Where a time of a message is in a row of `count` messages. */
 function timePosition(count: number, slot: number, column: number): number {
   return 1 + count * UINT32_BYTES + (slot * TIME_COLUMNS.length + column) * TIME_BYTES;
 }
@@ -188,7 +174,6 @@ function encodeRemovedBitmap(index: PageIndex, count: number): Buffer {
   return value;
 }
 
-/** @throws Error */
 function checkFormat(value: Buffer, expected: number, subject: string): void {
   if (value[0] !== expected)
     throw new Error(`${subject} stored in format ${value[0]}; this version reads format ${expected}`);

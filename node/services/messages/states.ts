@@ -1,23 +1,22 @@
 /**
- * The state word of a message, 32 bits. From the lowest bit on: its state (3 bits), how often it has failed (8), how often it was given out (16), whether it
- * expires by itself (1), and whether its worker has yet to confirm that it received it (1). The other bits are 0.
+ * The 32 state bits of a message, from the lowest: state (3 bits), failure count (8), delivery count (16), whether the
+ * message has an expiry (1), and whether its delivery is still unconfirmed (1). The remaining bits are 0.
  */
 
-/** The whole word of a message that was removed. */
 export const REMOVED_BITS = 0;
-/** The whole word of a message that nobody has had yet. */
+/** The state bits of a message that is ready and has never been delivered. */
 export const NEW_BITS = 1;
 
 /**
- * The states of a message, the lowest bits of its word. Ready: a consumer gets the first ready message. Lent: a consumer has it and has not confirmed it.
- * Taken: a worker has it until it reports the outcome. Delayed: waits for its time. Dead: is not given out any more.
+ * The states of a message. `reserved`: delivered, and deleted once the consumer confirms its arrival. `taken`: in
+ * flight until the worker reports the outcome. `delayed`: waits for its due time. `dead`: a dead letter.
  */
 export const STATES = { removed: 0, ready: 1, reserved: 2, taken: 3, delayed: 4, dead: 5 } as const;
 const STATE_MAX = STATES.dead;
 
-/** The due date of a delayed message that waits for its message group instead of a date. */
+/** The due time of a delayed message that waits for its message group instead of a point in time. */
 export const BLOCKED_DUE_TIME = Number.MAX_SAFE_INTEGER;
-/** Counts and scans treat a message that is delayed until ITS_TURN as having this state. It is never stored. */
+/** The pseudo-state in counts and scans of a message that waits for its message group. It is never stored. */
 export const BLOCKED = STATE_MAX + 1;
 
 const STATE_WIDTH = 3;
@@ -25,76 +24,67 @@ const FAILURES_WIDTH = 8;
 const DELIVERIES_WIDTH = 16;
 const DELIVERIES_SHIFT = STATE_WIDTH + FAILURES_WIDTH;
 const STATE_MASK = 2 ** STATE_WIDTH - 1;
-/** Failures that a word can count: so a message may fail at most this often before it is dead. */
+/** The highest failure count that fits in the state bits, and so the upper bound of `max_deliver`. */
 export const FAILURES_MAX = 2 ** FAILURES_WIDTH - 1;
-/** Deliveries that a word can count. */
 export const DELIVERIES_MAX = 2 ** DELIVERIES_WIDTH - 1;
 const EXPIRY_FLAG = 2 ** (DELIVERIES_SHIFT + DELIVERIES_WIDTH);
 const UNCONFIRMED_FLAG = 2 * EXPIRY_FLAG;
 const BITS_LIMIT = 2 * UNCONFIRMED_FLAG;
 
-/** The state in a word. */
 export function stateOf(bits: number): number {
   return bits & STATE_MASK;
 }
 
-/** How often the message was given out; the maximum stands for all greater numbers. */
+/** The delivery count in a message's state bits. Saturates at `DELIVERIES_MAX`. */
 export function deliveriesOf(bits: number): number {
   return (bits >>> DELIVERIES_SHIFT) & DELIVERIES_MAX;
 }
 
-/** How often the message has failed; the maximum stands for all greater numbers. */
+/** The failure count in a message's state bits. Saturates at `FAILURES_MAX`. */
 export function failuresOf(bits: number): number {
   return (bits >>> STATE_WIDTH) & FAILURES_MAX;
 }
 
-/** The word of a ready message that is being given out as lent or taken. */
+/** Returns the state bits with the new state and an incremented delivery count. */
 export function markDelivered(bits: number, state: typeof STATES.reserved | typeof STATES.taken): number {
   const increment = deliveriesOf(bits) < DELIVERIES_MAX ? 1 << DELIVERIES_SHIFT : 0;
   return withState(bits, state) + increment;
 }
 
-/** The word of a message whose deliveries are counted from 0 again. */
 export function resetDeliveries(bits: number): number {
   return bits - (deliveriesOf(bits) << DELIVERIES_SHIFT);
 }
 
-/** The word of a message that was given to a worker which has yet to confirm it. */
 export function markUnconfirmed(bits: number): number {
   return bits | UNCONFIRMED_FLAG;
 }
 
-/** True while it is unknown whether the worker has received the message. */
+/** True while the worker has not confirmed that the message arrived. */
 export function isUnconfirmed(bits: number): boolean {
   return (bits & UNCONFIRMED_FLAG) !== 0;
 }
 
-/** The word of a message that has failed once more. */
 export function incrementFailures(bits: number): number {
   return failuresOf(bits) < FAILURES_MAX ? bits + (1 << STATE_WIDTH) : bits;
 }
 
-/** The word of a message whose failures are counted from 0 again. */
 export function resetFailures(bits: number): number {
   return bits - (failuresOf(bits) << STATE_WIDTH);
 }
 
-/** The word of a message that expires by itself, or does not. */
 export function withExpiryFlag(bits: number, expires: boolean): number {
   return (bits & (EXPIRY_FLAG - 1)) + (expires ? EXPIRY_FLAG : 0);
 }
 
-/** True for a message that expires by itself. */
 export function hasExpiry(bits: number): boolean {
   return (bits & EXPIRY_FLAG) !== 0;
 }
 
-/** The word of a message in another state. It no longer waits for a confirmation. */
+/** Returns the state bits with a new state. Also clears the flag for an unconfirmed delivery. */
 export function withState(bits: number, state: number): number {
   return (bits & ~(STATE_MASK | UNCONFIRMED_FLAG)) | state;
 }
 
-/** True for a word that this version writes. */
 export function isValidStateBits(bits: number): boolean {
   return bits === REMOVED_BITS || (bits < BITS_LIMIT && stateOf(bits) !== STATES.removed && stateOf(bits) <= STATE_MAX);
 }

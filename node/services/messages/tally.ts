@@ -1,17 +1,16 @@
-/** What there is of one queue, over all priorities. */
-/** Numbers of messages, and the bytes of their bodies. */
+/** Message counts by state, by queue and by session. */
 export interface MessageVolume {
   readonly messages: number;
   readonly bytes: number;
 }
 
-/** Numbers of messages by state (states.ts). The number of removed ones has no meaning. */
+/** Message counts by state. The count of removed messages is meaningless. */
 export class StateCounts {
   readonly #deadLetterVolume = { messages: 0, bytes: 0 };
   readonly #counts = [0, 0, 0, 0, 0, 0, 0];
   readonly #parent: StateCounts | undefined;
 
-  /** `total`: the counts of a larger whole that these are part of. */
+  /** Every change is also applied to `parent`, which aggregates several queues. */
   constructor(parent?: StateCounts) {
     this.#parent = parent;
   }
@@ -20,12 +19,10 @@ export class StateCounts {
     return this.#counts[state] as number;
   }
 
-  /** Messages in the states whose bits are set. */
   countInStates(stateMask: number): number {
     return this.#counts.reduce((sum, messages, state) => sum + ((stateMask >>> state) & 1) * messages, 0);
   }
 
-  /** Dead messages. */
   get deadLetters(): MessageVolume {
     return this.#deadLetterVolume;
   }
@@ -35,7 +32,6 @@ export class StateCounts {
     this.#parent?.add(state, messages);
   }
 
-  /** Counts messages that became dead, and their bytes; negative numbers: that are no longer dead. */
   adjustDeadLetters(messages: number, bytes: number): void {
     this.#deadLetterVolume.messages += messages;
     this.#deadLetterVolume.bytes += bytes;
@@ -43,33 +39,28 @@ export class StateCounts {
   }
 }
 
-/** The numbers of a queue. */
+/** The message counts and total body size of one queue, across all priorities. */
 export class QueueTotals {
-  /** Messages, whatever their states. */
   size = 0;
-  /** Messages by state. */
   readonly stateCounts: StateCounts;
-  /** Bytes of all bodies. */
   bytes = 0;
 
-  /** `total`: the counts over all queues. */
   constructor(parent: StateCounts) {
     this.stateCounts = new StateCounts(parent);
   }
 }
 
-/** Counts the in-flight messages of each session, over all queues of a store. */
+/** Counts the in-flight messages of each session, across all queues of a message store. */
 export class InFlightCounts {
-  /** Sessions that have fewer messages than before. Whoever looks at them empties the set. */
+  /** Sessions whose in-flight count has decreased. The code that reads this set must clear it. */
   readonly decreasedSessions = new Set<number>();
   readonly #counts = new Map<number, number>();
 
-  /** The number of messages that the session has. */
   countOf(session: number): number {
     return this.#counts.get(session) ?? 0;
   }
 
-  /** Moves a message from one session to another; 0 stands for no session. */
+  /** Moves one in-flight message from one session to another. 0 means no session. */
   transfer(from: number, to: number): void {
     if (to > 0) this.#counts.set(to, this.countOf(to) + 1);
     if (from === 0) return;

@@ -1,4 +1,4 @@
-/** The waits and holds of sessions at queues, for revocation. */
+/** Lists what sessions wait for and hold in queues, so that it can be revoked if their user loses a permission. */
 
 import { readAccess, writeAccess } from '../../../protocol/rights.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
@@ -21,8 +21,8 @@ export function* queueWaitClaims(
 }
 
 /**
- * In-flight messages, and message groups that wait for the handler of a removed job. A message from `queue.take` is
- * not a hold: its caller may have it already, and must be the only one. `serve` delivers what has become available.
+ * Yields in-flight messages, and message groups that wait for the handler of a removed job. A message from `queue.take`
+ * is not a hold, because its caller may already have it and must remain its only recipient.
  */
 export function* queueHoldClaims(
   sessions: ReadonlySet<number>,

@@ -1,30 +1,23 @@
-/** What the queues count while they work: plain numbers since this process began, for metrics. They decide nothing. */
+/** Queue metrics since this process started. The state machine's behaviour never depends on them. */
 
 import { MessageLatencies } from './times.js';
 
-/** Why a message has failed: its worker said so, its time was up, or the worker's session ended. */
+/** Why a delivery failed: the worker reported a failure, the visibility timeout expired, or the session ended. */
 export const FAILURE_CAUSES = ['nack', 'timeout', 'lost'] as const;
 export type FailureCause = (typeof FAILURE_CAUSES)[number];
 
-/** Counters of queues. */
 export class QueueCounts {
-  /** Messages that came. */
   produced = 0;
-  /** That were not produced, since they had been before. */
+  /** Messages that were dropped by deduplication. */
   duplicates = 0;
-  /** Given to somebody, ... */
   deliveries = 0;
-  /** ... and not for the first time. */
   redeliveries = 0;
-  /** Done. */
   acknowledged = 0;
   readonly failures: Record<FailureCause, number> = { nack: 0, timeout: 0, lost: 0 };
-  /** That came to be dead. */
   deadLettered = 0;
   redriven = 0;
-  /** Gone by themselves before anybody had taken them. */
   expired = 0;
-  /** Receipts of messages that were given to somebody else since. */
+  /** Uses of a receipt whose message had already been redelivered. */
   staleReceipts = 0;
   readonly latencies = new MessageLatencies();
 }

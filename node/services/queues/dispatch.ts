@@ -14,21 +14,20 @@ import {
 import { RULES_V4 } from '../rules.js';
 import type { MessageLifecycle } from './stock.js';
 
-/** The recipient of a message that must be acknowledged. */
 interface Recipient {
   readonly session: number;
   readonly visibility_ms: number;
 }
 
-/** The longest time that a delivery stays unconfirmed. A worker that blocks its event loop cannot receive it. */
+/** Maximum time that a delivery stays unconfirmed. A worker that blocks its event loop cannot receive the message. */
 const CONFIRMATION_TIMEOUT_MS = 30_000;
 
-/** True if a queue has messages that some worker may be able to receive. */
+/** True if the queue has ready messages, or quarantined messages that wait for an idle worker. */
 export function hasDeliverable({ messages, quarantine }: MessageLifecycle, queue: string): boolean {
   return (messages.find(queue)?.readyCount ?? 0) > 0 || quarantine.waitingCountOf(queue) > 0;
 }
 
-/** How many deliveries the concurrency limit and the rate limit of a queue allow now. */
+/** Returns how many deliveries the queue's concurrency limit and rate limit currently allow. */
 export function allowedDeliveries(lifecycle: MessageLifecycle, queue: string, at: Instant): number {
   return Math.min(
     availableConcurrency(lifecycle, queue),
@@ -36,21 +35,19 @@ export function allowedDeliveries(lifecycle: MessageLifecycle, queue: string, at
   );
 }
 
-/** How many more messages of a queue can be in flight. */
 export function availableConcurrency({ settings, messages }: MessageLifecycle, queue: string): number {
   const { concurrency, paused } = settings.get(queue);
   return paused ? 0 : concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);
 }
 
 /**
- * The time by which the rate limiter decides. Release 0.2.0 used the time of the last queue command or timer, which
- * is in no row. Entries before the switch keep that meaning, or replaying them would deliver other messages.
+ * The time that the rate limiter uses. Release 0.2.0 used the time of the last queue command or timer, which is not
+ * stored. Entries before `RULES_V4` must do the same, or replaying them would deliver different messages.
  */
 function rateLimiterTime({ messages }: MessageLifecycle, { rules, time }: Instant): number {
   return rules >= RULES_V4 ? time : messages.time;
 }
 
-/** Delivers a message that needs no confirmation and no acknowledgement. */
 export function deliverAndDelete(
   lifecycle: MessageLifecycle,
   queue: MessageQueue,
@@ -68,7 +65,7 @@ export function deliverAndDelete(
   lifecycle.unblock(queue.name, unblockedId);
 }
 
-/** Delivers a message. Without a `worker`, the session's confirmation deletes the message. */
+/** Marks a message as delivered. Without a `worker`, the message is deleted when the session confirms its arrival. */
 export function deliver(
   lifecycle: MessageLifecycle,
   queue: MessageQueue,
@@ -104,7 +101,7 @@ export function deliver(
   return [delivery, failuresOf(bits)];
 }
 
-/** Deletes a message that needs no acknowledgement, because its session has received it. */
+/** Deletes a message that needs no acknowledgement, because its session has confirmed its arrival. */
 export function confirmAndDelete(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): void {
   if (!lifecycle.messages.find(queue)?.remove(id)) return;
   lifecycle.events.recordV4(queue, id, 'completed', at);
@@ -124,7 +121,7 @@ export function isCurrentDelivery(
   return isActive && lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits) === delivery;
 }
 
-/** Starts the visibility timeout. If the message was requeued but not yet redelivered, the worker gets it back. */
+/** Starts the visibility timeout. If the message was requeued but not yet redelivered, the worker regains it. */
 export function confirmDelivery(
   lifecycle: MessageLifecycle,
   queue: string,

@@ -1,4 +1,4 @@
-/** Why messages are dead, for people who look at them. */
+/** Stores the failure reason and stack trace of each dead letter, for inspection. */
 import { text } from '../../../protocol/fields.js';
 import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { type TupleKey, tupleKey } from '../keys.js';
@@ -9,14 +9,12 @@ import type { SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { QueueLimits } from './limits.js';
 
-/** What somebody has said of the end of a message; '' for nothing. */
+/** Why a message failed. A field is '' if it was not reported. */
 export interface FailureDetails {
   readonly reason: string;
-  /** Where the error arose. */
   readonly stack: string;
 }
 
-/** (queue, id). */
 const MESSAGE_KEY = tupleKey('string', 'number');
 type MessageKey = TupleKey<readonly ['string', 'number']>;
 
@@ -37,7 +35,7 @@ export class DeadLetterReasons {
     this.#limits = limits;
   }
 
-  /** A message is dead, for this reason. */
+  /** Stores the failure of a dead letter. Omits the reason or the stack trace if the shard's limit is reached. */
   record(queue: string, id: number, { reason, stack }: FailureDetails): void {
     if (this.#stacks.size > 0) this.#stacks.delete([queue, id]);
     if (reason !== '' && this.#reasons.size < this.#limits.reasons_max) this.#reasons.put([queue, id], reason);
@@ -52,7 +50,6 @@ export class DeadLetterReasons {
     return this.#stacks.size === 0 ? '' : (this.#stacks.get([queue, id]) ?? '');
   }
 
-  /** A message is gone, or tried again. */
   remove(queue: string, id: number): void {
     if (this.#reasons.size > 0) this.#reasons.delete([queue, id]);
     if (this.#stacks.size > 0) this.#stacks.delete([queue, id]);

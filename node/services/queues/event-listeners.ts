@@ -1,4 +1,4 @@
-/** `queue.listen` commands that wait for job events, and the limit on how many of them one entry answers. */
+/** Tracks commands that wait for job events, and limits how many of them one log entry responds to. */
 import { either, flag, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { compareStrings } from '../keys.js';
 import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../machine.js';
@@ -7,30 +7,27 @@ import { createIndex, type SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
 import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
 
-/** One round answers at most this many listeners, and stops at this many response bytes. The next entry continues. */
+/** Limits on the listeners that one log entry responds to, by count and bytes. The next entry continues. */
 const BATCH_LISTENERS_MAX = 1000;
 const BATCH_BYTES_MAX = 1 << 20;
 
 export interface JobEventListener extends Waiter {
-  /** Number of the queue's last event when the listener began to wait. */
+  /** Number of the queue's last job event when the listener began to wait. */
   readonly after: number;
   readonly limit: number;
-  /** True for `queue.events`. False for `queue.listen`, which returns only the kinds of release 0.2.0. */
+  /** True for `queue.events`. False for `queue.listen`, which returns only the event kinds of release 0.2.0. */
   readonly allKinds: boolean;
 }
 
-/** The events that listeners wait for. */
 export interface JobEventSource {
-  /** Number of the queue's last event, or 0. */
   lastEventNumber(queue: string): number;
-  /** The response to `queue.listen`. */
   readPage(queue: string, after: number, limit: number, allKinds: boolean, at: Position): Outcome;
 }
 
 const LISTENER_FIELDS = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u53, u53, u32, flag));
 const LISTENER_ROW: WaiterCodec<JobEventListener> = {
   since: 4,
-  // The longer form is of version 5. Only `queue.events` writes it, which is not accepted before the switch.
+  // Only `queue.events` writes the longer format (rows version 5), and it is rejected before `RULES_V4`.
   pack: ({ session, lane, deadline, after, limit, allKinds }) =>
     allKinds ? [session, lane, deadline, after, limit, true] : [session, lane, deadline, after, limit],
   unpack(packed, [name, logIndex]) {
@@ -43,8 +40,8 @@ export class EventListeners {
   readonly #waiters: WaitQueues<JobEventListener>;
   readonly #source: JobEventSource;
   /**
-   * Derived: the queues whose first listener has unread events. `after` never falls along a line, so such listeners
-   * come first. This decides when entries are due, so it must always be exactly what `restored` would compute.
+   * Queues whose first listener has unread events. `after` never decreases along a wait queue, so such listeners come
+   * first. This set decides when log entries are due, so it must always equal what `restored` would compute.
    */
   readonly #queuesWithUnread: SortedIndex<string, null> = createIndex(compareStrings);
 
@@ -70,12 +67,11 @@ export class EventListeners {
     this.#waiters.add(listener);
   }
 
-  /** Called after an event was recorded for the queue. */
   onEventRecorded(queue: string): void {
     if (this.hasListeners(queue)) this.#queuesWithUnread.put(queue, null);
   }
 
-  /** Answers listeners that have unread events, by queue name and then in line order. */
+  /** Responds to listeners that have unread job events, by queue name and then in order of arrival. */
   respondToUnread(at: Position, effects: Effects): void {
     if (this.#queuesWithUnread.size === 0) return;
     const batch = new ResponseBatch(this.#source, at);
@@ -95,7 +91,6 @@ export class EventListeners {
     }
   }
 
-  /** Answers listeners whose wait has timed out. */
   respondToExpired(at: Position, effects: Effects): void {
     const batch = new ResponseBatch(this.#source, at);
     while (!batch.isFull) {
@@ -122,7 +117,7 @@ export class EventListeners {
     for (const { name } of this.#waiters.removeSession(session)) this.#updateUnread(name);
   }
 
-  /** The cluster time at which a listener must be answered: 0 if one has unread events, Infinity if none waits. */
+  /** The cluster time at which a listener needs a response: 0 if one has unread events, Infinity if none waits. */
   deadline(): number {
     return this.#queuesWithUnread.size > 0 ? 0 : this.#waiters.deadline();
   }
@@ -135,7 +130,7 @@ export class EventListeners {
   }
 }
 
-/** The responses that one entry gives in a row. No event is recorded meanwhile, so equal requests share one page. */
+/** Consecutive responses within one log entry. No event is recorded between them, so equal requests share a page. */
 class ResponseBatch {
   readonly #source: JobEventSource;
   readonly #at: Position;

@@ -1,4 +1,4 @@
-/** Stores the job events of a shard's queues in paged tables, with the indexes that avoid reading them. */
+/** Stores the job events of a shard's queues in paged tables, with indexes that avoid reading the events. */
 import { decodePlainBody } from '../../../protocol/body-value.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { bitmapHasId, hasIdBitmap } from '../../../protocol/job-ids.js';
@@ -15,23 +15,21 @@ const COMPLETED = JOB_EVENTS.indexOf('completed');
 const DEAD = JOB_EVENTS.indexOf('dead');
 const PURGED = JOB_EVENTS.indexOf('purged');
 const REDRIVEN = JOB_EVENTS.indexOf('redriven');
-/** The jobs of one range event lie in one aligned span of this many ids. A million jobs take about 1,000 events. */
+/** A range event covers jobs within one aligned span of this many IDs. A million jobs take about 1,000 events. */
 const IDS_PER_SPAN = 1024;
-/** The screen shows the progress of this many jobs, found in the last event and this many before it. */
+/** The status shows the progress of this many jobs, from the last event and `PROGRESS_LOOKBACK` events before it. */
 const PROGRESS_JOBS_MAX = 3;
 const PROGRESS_LOOKBACK = 50;
-/** Longest encoding of a number in MessagePack. */
 const ENCODED_NUMBER_BYTES_MAX = 9;
-/** Consecutive message ids that share a row of the index by job. Jobs end roughly in order, so this saves most I/O. */
+/** Consecutive job IDs that share a row of the last-event index. Jobs end roughly in order, so this saves most I/O. */
 const IDS_PER_BLOCK = 32;
 const EMPTY_BLOCK: readonly number[] = new Array(IDS_PER_BLOCK).fill(0);
 
 export interface StoredEvent {
-  /** Date of the event, ms. */
+  /** Wall-clock time of the job event, in ms. */
   readonly timestamp: number;
-  /** Index in JOB_EVENTS. */
+  /** The kind of event, as an index into `JOB_EVENTS`. */
   readonly kind: number;
-  /** Id of the message. */
   readonly jobId: number;
   /** Progress, result or error as a MessagePack value; the bitmap of a range event; or null. */
   readonly value: Buffer | null;
@@ -39,11 +37,10 @@ export interface StoredEvent {
 
 type ProgressReport = readonly [eventNumber: number, id: number, percent: unknown];
 
-/** What a start and the status need to know about the events of one queue. */
+/** Summarizes the job events of one queue, so that startup and status need not read them. */
 interface EventSummary {
-  /** Total size of the values. */
   readonly valueBytes: number;
-  /** Date of the first event, ms. */
+  /** Wall-clock time of the queue's oldest job event, in ms. */
   readonly oldestTimestamp: number;
   /** Recent progress events that are the last event of their job, oldest first. */
   readonly progress: readonly ProgressReport[];
@@ -52,7 +49,7 @@ interface EventSummary {
 const QUEUE_NUMBER_KEY = tupleKey('string', 'number');
 type QueueNumberKey = TupleKey<readonly ['string', 'number']>;
 
-/** (queue, kind of event, span of ids, number of the event). */
+/** (queue, kind of event, span of job IDs, event number). */
 const RANGE_KEY = tupleKey('string', 'number', 'number', 'number');
 type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
 const RANGE_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
@@ -81,15 +78,13 @@ const SUMMARY_ROW: PagedRowCodec<string, EventSummary> = {
   },
 };
 
-/** The events of a queue have consecutive numbers, which the caller keeps. */
+/** The job events of each queue have consecutive numbers, which the caller assigns and tracks. */
 export class JobEventLog {
-  /** By queue and number. */
   readonly #events: PagedIndex<QueueNumberKey, StoredEvent>;
-  /** Derived: (queue, block of message ids) -> the number of each message's last event, or 0. */
+  /** Derived index: (queue, block of message IDs) -> the number of each message's last event, or 0. */
   readonly #lastEventByJob: SortedIndex<QueueNumberKey, readonly number[]>;
-  /** Derived: the range events. They are not in `#newest`, which would need a write for each of their jobs. */
+  /** Derived index of range events. They are not in `#lastEventByJob`, which would need one write per job. */
   readonly #ranges: PagedIndex<RangeKey, number>;
-  /** Derived, for each queue that has events. */
   readonly #summaries: SortedIndex<string, EventSummary>;
   #totalValueBytes = 0;
 
@@ -103,7 +98,7 @@ export class JobEventLog {
     this.#summaries = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
   }
 
-  /** Returns each queue that has events, with the date of its first one. */
+  /** Returns each queue that has job events, with the wall-clock time of its oldest event. */
   restored(): [queue: string, oldestTimestamp: number][] {
     const queues: [string, number][] = [];
     for (const [queue, { valueBytes, oldestTimestamp }] of this.#summaries.scan()) {
@@ -113,17 +108,14 @@ export class JobEventLog {
     return queues;
   }
 
-  /** Number of events of all queues. */
   get size(): number {
     return this.#events.size;
   }
 
-  /** Total size of the values of all queues. */
   get totalValueBytes(): number {
     return this.#totalValueBytes;
   }
 
-  /** Total size of the values of one queue. */
   valueBytesOf(queue: string): number {
     return this.#summaries.get(queue)?.valueBytes ?? 0;
   }
@@ -132,24 +124,22 @@ export class JobEventLog {
     return this.#events.get([queue, eventNumber]);
   }
 
-  /** The last event of a job. */
   lastEventOf(queue: string, id: number): StoredEvent | undefined {
     const eventNumber = this.#lastEventNumberOf(queue, id);
     const ownEvent = eventNumber === 0 ? undefined : this.get(queue, eventNumber);
     if (this.#ranges.size === 0 || ownEvent?.kind === COMPLETED) return ownEvent;
-    // Nothing follows a purge, and a redrive can follow only a death.
+    // No event can follow a purge, and a redrive event can follow only a `dead` event.
     const purged = this.#findRange(queue, PURGED, id, eventNumber);
     return (
       purged ?? (ownEvent?.kind === DEAD ? this.#findRange(queue, REDRIVEN, id, eventNumber) : undefined) ?? ownEvent
     );
   }
 
-  /** Date of the queue's first event, ms. */
   oldestTimestamp(queue: string): number | undefined {
     return this.#summaries.get(queue)?.oldestTimestamp;
   }
 
-  /** The percentages that the queue's jobs reported last, newest first. `first`: number of its first event. */
+  /** Returns the latest progress percentages of the queue's jobs, newest first, from event `firstNumber` on. */
   recentProgress(queue: string, firstNumber: number): number[] {
     const recent = this.#summaries.get(queue)?.progress.filter(([eventNumber]) => eventNumber >= firstNumber) ?? [];
     return recent
@@ -164,7 +154,7 @@ export class JobEventLog {
     this.#indexEvent(queue, eventNumber, event);
   }
 
-  /** Removes the queue's first event, which has that number. */
+  /** Removes the queue's oldest job event, whose number must be `eventNumber`. */
   removeOldest(queue: string, eventNumber: number, isLast: boolean): void {
     const event = this.get(queue, eventNumber);
     const summary = this.#summaries.get(queue);
@@ -185,7 +175,7 @@ export class JobEventLog {
       });
   }
 
-  /** The range event of that kind after event `after` that covers a job. A span has fewer purges than the limit here. */
+  /** Finds a range event of `kind` after event `after` that covers a job. No span has enough purges to hit the cap. */
   #findRange(queue: string, kind: number, id: number, after: number): StoredEvent | undefined {
     const span = spanOf(id);
     let scanned = 0;
@@ -238,7 +228,7 @@ function coversJob({ kind, jobId, value }: StoredEvent, job: number): boolean {
   return hasIdBitmap(JOB_EVENTS[kind], value) ? bitmapHasId(jobId, value, job) : jobId === job;
 }
 
-/** The percentage in a progress value, if it is one. Values are opaque bytes from clients, so they may not decode. */
+/** Returns the progress value if it is a percentage. Values are opaque client bytes, so they may not decode. */
 function parsePercent(value: Buffer | null): number | undefined {
   if (value === null || value.length > ENCODED_NUMBER_BYTES_MAX) return undefined;
   const percent = decodePlainBody(value);

@@ -1,4 +1,4 @@
-/** Records job events for clients that ask or listen. Only queues with a `keep_ms` have events. */
+/** Records job events for clients that query or listen to them. Only queues with a `keep_ms` have events. */
 
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
@@ -27,26 +27,26 @@ import { JobEventLog, spanOf } from './event-log.js';
 import type { QueueLimits } from './limits.js';
 import { UsageRanking } from './usage-ranking.js';
 
-/** Most bytes of values in an answer. A single value may be longer. */
+/** Maximum total size of the event values in one response, unless a single value is larger. */
 const RESPONSE_BYTES_MAX = 500_000;
 const PAGE_EVENTS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-/** The longest response of release 0.2.0 that the codec accepted: 5 items for each event and 4 around them. */
+/** The most events that release 0.2.0 could encode in a response: 5 codec items per event, plus 4. */
 const V3_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
-/** Most events that are removed before an entry is applied. The others are removed before the next entry. */
+/** Maximum number of job events removed before one log entry is applied. The next entry continues. */
 const REMOVALS_PER_ENTRY_MAX = 1000;
-/** After the switch, removal also stops at this many bytes of values, because they are read from the state store. */
+/** Under `RULES_V4`, removal also stops at this many value bytes, because values are read from the state store. */
 const REMOVED_BYTES_PER_ENTRY_MAX = 4 << 20;
-/** After the switch, a new event evicts at most this many old ones at once. `advance` evicts the rest. */
+/** Under `RULES_V4`, a new job event evicts at most this many old events. `advance` evicts the rest. */
 const EVICTIONS_PER_EVENT_MAX = 8;
-/** The stored kind of a marker that no response includes. It makes waiting listeners return and ask again. */
+/** The stored kind of a marker event that responses omit. It makes waiting listeners return and poll again. */
 const WAKE_UP_KIND = 255;
 
-/** The last event of a job, as responses have it. */
+/** The last event of a job, in its response format. */
 export type LastJobEvent = readonly [event: JobEvent, ago_ms: number, value: Buffer | null];
 
 type EventRow = readonly [id: number, event: JobEvent | undefined, ago_ms: number, value: Buffer | null];
 
-/** How long a queue keeps events, and the numbers of the first and the last one; first > last when there is none. */
+/** A queue's retention period, and the numbers of its first and last job events. `first` > `last` if it has none. */
 interface Retention {
   readonly keep_ms: number;
   readonly first: number;
@@ -69,8 +69,8 @@ export class JobEvents {
   readonly #log: JobEventLog;
   readonly #listeners: EventListeners;
   readonly #limits: QueueLimits;
-  // Derived from the rows.
-  /** (date at which the first event of a queue expires, queue). */
+  // The fields below are derived from the tables, and are not stored.
+  /** Keys are (wall-clock time at which the queue's oldest job event expires, queue). */
   readonly #byExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
   readonly #byCount = new UsageRanking((queue) => {
     const { first, last } = this.#retentions.get(queue) ?? { first: 1, last: 0 };
@@ -96,24 +96,23 @@ export class JobEvents {
     }
   }
 
-  /** How long a queue keeps events, ms; 0 when it records none. */
+  /** The queue's retention period for job events, in ms. 0 if the queue records none. */
   retentionOf(queue: string): number {
     return this.#retentions.size === 0 ? 0 : (this.#retentions.get(queue)?.keep_ms ?? 0);
   }
 
-  /** The queues that keep events, by name. */
   *retainingQueues(): IterableIterator<string> {
     for (const [queue, { keep_ms }] of this.#retentions.scan()) if (keep_ms > 0) yield queue;
   }
 
-  /** False if the queue has never retained events, and the shard has reached its limit of queues that have. */
+  /** False if the queue has never retained job events, and the shard has reached its limit of such queues. */
   canRetain(queue: string): boolean {
     return this.#retentions.size < this.#limits.queues_max || this.#retentions.get(queue) !== undefined;
   }
 
-  /** Sets the retention period. Event numbers continue after a change, because clients may be listening. */
+  /** Event numbers continue after a change of the retention period, because clients may be listening. */
   setRetention(queue: string, keep_ms: number, at: Instant): void {
-    // Otherwise listeners would learn only at their timeout that no more events will come.
+    // Wake the listeners, which would otherwise learn only at their timeout that no more events will come.
     if (keep_ms === 0 && at.rules >= RULES_V4 && this.#listeners.hasListeners(queue))
       this.#append(queue, 0, WAKE_UP_KIND, null, at);
     const previous = this.#retentions.get(queue);
@@ -124,17 +123,17 @@ export class JobEvents {
     this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
   }
 
-  /** Records an event. `value` is copied. */
+  /** Records a job event if the queue retains events. Copies `value`. */
   record(queue: string, id: number, event: JobEvent, value: Buffer | null, at: Instant): void {
     if (this.#retentions.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
   }
 
-  /** Records an event that release 0.2.0 did not record, so only after the switch. */
+  /** Records a job event only under `RULES_V4`, because release 0.2.0 did not record it. */
   recordV4(queue: string, id: number, event: JobEvent, at: Instant): void {
     if (at.rules >= RULES_V4) this.record(queue, id, event, null, at);
   }
 
-  /** Records an event for many jobs after the switch. Neighbouring jobs share a range event, to spare the store. */
+  /** Records an event for many jobs, under `RULES_V4` only. Nearby job IDs share one range event, to save space. */
   recordMany(queue: string, ids: readonly number[], event: 'purged' | 'redriven', at: Instant): void {
     if (at.rules < RULES_V4 || this.retentionOf(queue) === 0) return;
     const sorted = [...ids].sort((a, b) => a - b);
@@ -160,7 +159,7 @@ export class JobEvents {
     this.#listeners.onEventRecorded(queue);
   }
 
-  /** Returns the events after a number, and waits when there are none. With null it returns only the last number, from which a client can go on. */
+  /** Returns the job events after number `after`, or waits for one. If `after` is null, returns the last number. */
   listen(
     queue: string,
     command: Command,
@@ -183,7 +182,6 @@ export class JobEvents {
     return PENDING;
   }
 
-  /** The last event of a job, or null if none is retained. */
   lastEventOf(queue: string, id: number, date: number): LastJobEvent | null {
     const stored = this.retentionOf(queue) === 0 ? undefined : this.#log.lastEventOf(queue, id);
     const event = stored && JOB_EVENTS[stored.kind];
@@ -191,18 +189,18 @@ export class JobEvents {
     return [event, Math.max(0, date - stored.timestamp), hasIdBitmap(event, stored.value) ? null : stored.value];
   }
 
-  /** The progress of jobs that were reported last, in percent, the newest first. */
+  /** Returns the latest progress percentages of the queue's jobs, newest first. */
   recentProgress(queue: string): number[] {
     const retention = this.#retentions.size === 0 ? undefined : this.#retentions.get(queue);
     return retention === undefined ? [] : this.#log.recentProgress(queue, retention.first);
   }
 
-  /** Answers listeners that have new events. Called at the end of each entry that may have recorded some. */
+  /** Responds to listeners with unread job events. Call at the end of each log entry that can record events. */
   notifyListeners(at: Position, effects: Effects): void {
     this.#listeners.respondToUnread(at, effects);
   }
 
-  /** Removes evicted and expired events, and answers listeners whose time is over. */
+  /** Removes expired job events and those over the shard's limits, and responds to listeners that have timed out. */
   advance(at: Position, effects: Effects): void {
     const bytes_min = at.rules < RULES_V4 ? -1 : this.#log.totalValueBytes - REMOVED_BYTES_PER_ENTRY_MAX;
     for (let i = 0; i < REMOVALS_PER_ENTRY_MAX && this.#log.totalValueBytes > bytes_min; i++) {
@@ -234,13 +232,13 @@ export class JobEvents {
     return earliest(this.#byExpiry);
   }
 
-  /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */
+  /** Builds the response to `queue.listen`: [last event number, missed events, [[id, event, ms ago, value]...]]. */
   #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rules }: Position): Outcome {
     const { first, last } = this.#retentions.get(queue) ?? { first: 1, last: 0 };
     const lastSeen = Math.min(after, last);
     const start = Math.max(first, lastSeen + 1);
     const rowsUpTo = (count: number) => this.#responseRows(queue, start, Math.min(last, start + count - 1), date);
-    // Release 0.2.0 ignored the declared length of the list. Its responses stay as they were unless they crashed it.
+    // Release 0.2.0 ignored the list's declared maximum length. Keep its responses, except those that crashed it.
     let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(limit, V3_EVENTS_MAX + 1))] : undefined;
     if (rows === undefined || rows.length > V3_EVENTS_MAX)
       rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
@@ -248,7 +246,7 @@ export class JobEvents {
     return result(encode([start - 1 + rows.length, start - 1 - lastSeen, visible]));
   }
 
-  /** The response rows of events `from` to `to` (included), up to ANSWER_BYTES_MAX bytes of values. */
+  /** Yields the response rows of events `from` to `to` inclusive, up to `RESPONSE_BYTES_MAX` bytes of values. */
   *#responseRows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
     let bytes = 0;
     for (let eventNumber = from; eventNumber <= to; eventNumber++) {
@@ -265,13 +263,13 @@ export class JobEvents {
     );
   }
 
-  /** The queue that must lose its oldest event: it holds the most of the exceeded resource. Undefined within limits. */
+  /** Returns the queue that uses the most of an exceeded limit, or undefined if the shard is within its limits. */
   #chooseEvictionQueue(): string | undefined {
     if (this.#log.size > this.#limits.job_events_max) return this.#byCount.largest();
     return this.#log.totalValueBytes > this.#limits.job_events_bytes_max ? this.#byBytes.largest() : undefined;
   }
 
-  /** One large value can displace thousands of small events, so the store can exceed its limit until `advance` runs. */
+  /** One large value can displace thousands of small events, so the limit can stay exceeded until `advance` runs. */
   #evict(): void {
     for (let i = 0; i < EVICTIONS_PER_EVENT_MAX; i++) {
       const queue = this.#chooseEvictionQueue();
@@ -285,7 +283,7 @@ export class JobEvents {
     this.#byBytes.invalidate(queue);
   }
 
-  /** Removes the first event of a queue; false when it has none. */
+  /** Returns false if the queue has no job events. */
   #removeOldest(queue: string): boolean {
     const retention = this.#retentions.get(queue);
     if (retention === undefined || retention.first > retention.last) return false;
@@ -298,7 +296,7 @@ export class JobEvents {
     return true;
   }
 
-  /** Moves a queue in `expiring`. Undefined: the queue has no events. */
+  /** Moves a queue within `byExpiry`. An undefined time means that the queue has no job events. */
   #updateExpiry(queue: string, oldExpiry: number | undefined, newExpiry: number | undefined): void {
     if (oldExpiry === newExpiry) return;
     if (oldExpiry !== undefined) this.#byExpiry.delete([oldExpiry, queue]);
@@ -306,12 +304,11 @@ export class JobEvents {
   }
 }
 
-/** True for the kinds of events that clients of release 0.2.0 know. */
+/** True for the kinds of job events that clients of release 0.2.0 know. */
 export function isBasicEvent(event: JobEvent): boolean {
   return (BASIC_EVENTS as readonly JobEvent[]).includes(event);
 }
 
-/** The date at which an event of that date expires. */
 function expiryOf(timestamp: number | undefined, keep_ms: number): number | undefined {
   return timestamp === undefined ? undefined : Math.min(timestamp + keep_ms, Number.MAX_SAFE_INTEGER);
 }

@@ -1,6 +1,6 @@
 /**
- * Deliveries of removed jobs whose handlers may still run. Each keeps the turn of its message group until the worker
- * settles the delivery, its visibility timeout passes or its session ends, so that two jobs of a group never overlap.
+ * The delivery of a removed job whose handler may still be running. It blocks the job's message group until the worker
+ * settles the delivery, the visibility timeout expires or the session ends, so that a group's jobs never overlap.
  */
 
 import { tuple, u53 } from '../../../protocol/fields.js';
@@ -12,7 +12,7 @@ import type { Tables } from '../tables.js';
 export interface GroupHold {
   readonly session: number;
   readonly delivery: number;
-  /** Cluster time at which the delivery times out, ms. */
+  /** Cluster time at which the delivery times out, in ms. */
   readonly expiresAt: number;
 }
 
@@ -34,7 +34,6 @@ const HOLD_ROW: RowCodec<unknown, GroupHold> = {
 export class GroupHolds {
   readonly #table: Table<JobKey, GroupHold>;
   readonly #holds_max: number;
-  // Derived from the rows.
   readonly #byDeadline: SortedIndex<IndexKey, JobKey> = createIndex(compareIndexKeys);
   readonly #bySession: SortedIndex<IndexKey, JobKey> = createIndex(compareIndexKeys);
 
@@ -47,7 +46,7 @@ export class GroupHolds {
     for (const [job, hold] of this.#table.scan()) this.#indexHold(job, hold);
   }
 
-  /** Returns false if the shard has the maximum number of holds. */
+  /** Returns false if the shard already has the maximum number of message group holds. */
   add(queue: string, id: number, hold: GroupHold): boolean {
     if (this.#table.size >= this.#holds_max) return false;
     this.#table.put([queue, id], hold);
@@ -55,12 +54,12 @@ export class GroupHolds {
     return true;
   }
 
-  /** True if that delivery of a removed job holds its message group. */
+  /** True if this delivery of a removed job still blocks its message group. */
   has(queue: string, id: number, delivery: number): boolean {
     return this.#table.size > 0 && this.#table.get([queue, id])?.delivery === delivery;
   }
 
-  /** Makes a hold end at `until`, unless it ends earlier. */
+  /** Makes a hold expire at `expiresAt`, unless it already expires earlier. */
   shorten(queue: string, id: number, expiresAt: number): void {
     const hold = this.#table.get([queue, id]);
     if (hold === undefined || hold.expiresAt <= expiresAt) return;
@@ -80,7 +79,6 @@ export class GroupHolds {
     return Array.from(this.#bySession.scan([session, '', 0], [session + 1, '', 0]), ([, job]) => job);
   }
 
-  /** The job whose hold timed out first, if any has. */
   firstExpired(time: number): JobKey | undefined {
     if (this.deadline() > time) return undefined;
     const [, job] = this.#byDeadline.first() ?? [];

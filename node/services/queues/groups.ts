@@ -1,4 +1,4 @@
-/** Groups of messages within a queue. Workers get one message of a group at a time, in the order of ids. The next one has to wait until that is done or dead. */
+/** Message groups: their messages are delivered one at a time in ID order, each after the last is finished or dead. */
 import { list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { stringKey, type TupleKey, tupleKey } from '../keys.js';
@@ -8,7 +8,7 @@ import { numberRow } from '../stored-table.js';
 import type { SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
 
-/** The state of a message in its group. `turn`: workers may take it. */
+/** The state of a message within its message group. Only the `active` message can be delivered. */
 const MEMBER_STATE = { blocked: 0, active: 1, dead: 2 } as const;
 
 interface GroupMember {
@@ -16,15 +16,15 @@ interface GroupMember {
   readonly state: number;
 }
 
-/** A busy message group: one of its messages has its turn. */
+/** The blocked messages of a message group that has an active message. */
 interface BlockedList {
-  /** The lowest ids of its waiting messages, ascending. Not empty while any message waits. */
+  /** The lowest IDs of the blocked messages, ascending. Never empty while any message is blocked. */
   readonly nextIds: readonly number[];
-  /** Number of its other waiting messages, which are in the overflow table. */
+  /** Number of further blocked messages, which are in the overflow table. */
   readonly overflowCount: number;
 }
 
-/** Length of `Line.next`. A range scan of the state store is slow, so one scan serves this many turns. */
+/** Maximum length of `nextIds`. A range scan of the state store is slow, so one scan fetches this many IDs. */
 const NEXT_IDS_MAX = 32;
 const EMPTY_BLOCKED_LIST: BlockedList = { nextIds: [], overflowCount: 0 };
 
@@ -60,12 +60,11 @@ const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
 };
 
 export class MessageGroups {
-  /** By queue and id. */
   readonly #members: PagedIndex<MessageKey, GroupMember>;
-  /** Derived. How waiting ids are split between the two tables depends on history and must not influence a result. */
+  /** Derived index. How IDs are split between it and `#overflow` depends on history and must affect no result. */
   readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
   readonly #overflow: PagedIndex<OverflowKey, number>;
-  /** Derived: the number of members of each queue, so that queues without groups never read the state store. */
+  /** Derived count of grouped messages per queue, so that queues without message groups never read the state store. */
   readonly #memberCounts: SortedIndex<string, number>;
 
   constructor(tables: Tables) {
@@ -86,12 +85,12 @@ export class MessageGroups {
     this.#memberCounts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
   }
 
-  /** True while a message of the group has its turn, so that a new one has to wait. */
+  /** True if the message group has an active message, so that a new message would be blocked. */
   hasActiveMessage(queue: string, group: string): boolean {
     return this.#blockedLists.get([queue, group]) !== undefined;
   }
 
-  /** Adds a message, which is new or was dead. */
+  /** Adds a new message or a redriven dead letter to its message group. */
   join(queue: string, group: string, id: number, isNew: boolean): void {
     const blockedList = this.#blockedLists.get([queue, group]);
     this.#members.put(
@@ -106,12 +105,12 @@ export class MessageGroups {
     );
   }
 
-  /** The group of a message, or ''. */
+  /** Returns the name of the message's group, or '' if it has none. */
   groupOf(queue: string, id: number): string {
     return this.#findMember(queue, id)?.group ?? '';
   }
 
-  /** A message is dead, or removed when `isGone`. Returns the id of the message whose turn it is now, or undefined. */
+  /** Takes a removed message or new dead letter out of its group's order. Returns the ID that this unblocks, if any. */
   leave(queue: string, id: number, isRemoved: boolean): number | undefined {
     const member = this.#findMember(queue, id);
     if (member === undefined) return undefined;
@@ -146,7 +145,7 @@ export class MessageGroups {
     else this.#memberCounts.put(queue, count);
   }
 
-  /** Returns the line with another waiting message. A redriven message can have a lower id than those that wait. */
+  /** Returns the list with `id` added. A redriven message can have a lower ID than the blocked messages. */
   #addBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
     const isLast = id > (nextIds.at(-1) ?? 0);
     if (isLast && (overflowCount > 0 || nextIds.length === NEXT_IDS_MAX)) {
@@ -160,7 +159,6 @@ export class MessageGroups {
     return { nextIds: ids, overflowCount: overflowCount + 1 };
   }
 
-  /** Returns the line without a waiting message. */
   #removeBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
     if (!nextIds.includes(id)) {
       this.#overflow.delete([queue, group, id]);
@@ -168,7 +166,7 @@ export class MessageGroups {
     }
     const ids = nextIds.filter((otherId) => otherId !== id);
     if (ids.length > 0 || overflowCount === 0) return { nextIds: ids, overflowCount };
-    // Starting at `id` skips the deleted rows of earlier turns.
+    // Starting the scan at `id` skips the deleted rows of earlier messages.
     for (const [[, , blockedId]] of this.#overflow.scan([queue, group, id]))
       if (ids.push(blockedId) === Math.min(overflowCount, NEXT_IDS_MAX)) break;
     for (const otherId of ids) this.#overflow.delete([queue, group, otherId]);

@@ -1,17 +1,16 @@
-/** Numbers by hashes of 32 bits, many of them in little memory: 12 bytes a place, of which two thirds are taken at most (open addressing, linear probing). */
+/** A compact multimap from 32-bit hashes to numbers. Uses open addressing with linear probing, at 12 bytes a slot. */
 
 const SLOTS_MIN = 16;
 const LOAD_FACTOR_MAX = 2 / 3;
-/** Of a table that was larger only so much may be empty. */
 const LOAD_FACTOR_MIN = 1 / 8;
 
 export class HashIndex {
   size = 0;
   #hashes = new Uint32Array(SLOTS_MIN);
-  /** 0: nothing is there. */
+  /** A value of 0 marks an empty slot. */
   #values = new Float64Array(SLOTS_MIN);
 
-  /** The least value with that hash that fits, or 0. The order of places depends on history and must not decide. */
+  /** Returns the lowest matching value with this hash, or 0. Slot order depends on history, so it must not decide. */
   find(hash: number, matches: (value: number) => boolean): number {
     const hashes = this.#hashes;
     const values = this.#values;
@@ -24,20 +23,20 @@ export class HashIndex {
     return lowest;
   }
 
-  /** Adds a value above 0, which is not there yet. */
+  /** `value` must be greater than 0, and must not be in the index yet. */
   add(hash: number, value: number): void {
     if (++this.size > this.#values.length * LOAD_FACTOR_MAX) this.#resize(this.#values.length * 2);
     this.#insert(hash, value);
   }
 
-  /** Takes out a value that is there. */
+  /** `value` must be in the index. */
   delete(hash: number, value: number): void {
     const hashes = this.#hashes;
     const values = this.#values;
     const mask = values.length - 1;
     let freeSlot = hash & mask;
     while (values[freeSlot] !== value || hashes[freeSlot] !== hash) freeSlot = (freeSlot + 1) & mask;
-    // What stands behind it moves up, unless it stands nearer to where it belongs than the free place is.
+    // Backward-shift deletion: move each later item into the free slot, unless that would put it before its home slot.
     for (let slot = (freeSlot + 1) & mask; values[slot] !== 0; slot = (slot + 1) & mask) {
       const homeSlot = (hashes[slot] as number) & mask;
       if (((slot - homeSlot) & mask) < ((slot - freeSlot) & mask)) continue;

@@ -1,33 +1,32 @@
-/** What the queues of a shard may grow to. */
+/** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
 import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 
 export interface QueueLimits {
-  /** Bytes of one body; then TOO_BIG. */
+  /** Maximum size of one message body. Error: `TOO_BIG`. */
   readonly body_bytes_max: number;
-  /** Messages of a queue; then QUEUE_FULL. */
+  /** Maximum number of messages per queue. Error: `QUEUE_FULL`. */
   readonly messages_max: number;
-  /** Bytes of their bodies; then QUEUE_FULL. */
+  /** Maximum total size of message bodies per queue. Error: `QUEUE_FULL`. */
   readonly bytes_max: number;
-  /** Commands in line at a queue; then WAIT_LIMIT. */
+  /** Maximum number of waiting commands per queue. Error: `WAIT_LIMIT`. */
   readonly waiters_max: number;
-  /** Queues that have messages or a line, and as many with settings; then QUEUE_LIMIT. */
+  /** Maximum queues with messages or waiters, and separately maximum queues with settings. Error: `QUEUE_LIMIT`. */
   readonly queues_max: number;
-  /** All queues together hold no more than so many full ones would: the index of messages has to stay in memory. */
+  /** A shard holds at most the equivalent of this many full queues, because the message index must fit in memory. */
   readonly full_queues_max: number;
-  /** Bytes of the ids by which producers have called the messages of a queue; then QUEUE_FULL for those that have one. */
+  /** Maximum total size of deduplication IDs per queue. Further messages with such an ID get `QUEUE_FULL`. */
   readonly dedup_bytes_max: number;
-  /** Such ids of messages that come again and again; before dates, of all messages. */
+  /** Maximum deduplication IDs of recurring messages, or of all messages until the shard has wall-clock time. */
   readonly dedup_ids_max: number;
-  /** Reasons of dead messages; further ones are not kept. */
+  /** Maximum number of stored failure reasons of dead letters. Further reasons are dropped. */
   readonly reasons_max: number;
-  /** The same of what workers tell of their errors beside the reason. */
+  /** Maximum number of stored stack traces of dead letters. Further stack traces are dropped. */
   readonly stacks_max: number;
   readonly schedules_max: number;
-  /** Events of jobs that are kept, and bytes of their values. */
   readonly job_events_max: number;
   readonly job_events_bytes_max: number;
-  /** Message groups that wait for the handler of a removed job. */
+  /** Maximum number of message groups that wait for the handler of a removed job. */
   readonly group_holds_max: number;
 }
 

@@ -1,4 +1,4 @@
-/** Queues and their messages for people who look: nothing changes. */
+/** Read-only operations that inspect queues, messages and schedules. */
 
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { toPositional } from '../../../protocol/services/queue-settings.js';
@@ -17,11 +17,14 @@ import { BASIC_STATE_MASKS, basicStateName, STATE_MASKS, stateNameAt } from './s
 import type { MessageLifecycle } from './stock.js';
 
 const ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-/** Bytes of bodies in one answer, or read back for it, unless a single one is longer. */
+/** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
 export const RESPONSE_BYTES_MAX = 500_000;
 const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
 
-/** [[id, state, body, deliveries, failures, ms until its state changes, reason, priority]...]. Without `allStates`, blocked messages are `delayed`. */
+/**
+ * Returns rows of [id, state, body, deliveries, failures, ms until the state changes, reason, priority]. Unless
+ * `allStates` is true, blocked messages are reported as `delayed`.
+ */
 export function peekMessages(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -35,7 +38,7 @@ export function peekMessages(
   let bytes = 0;
   for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
     const { page } = location;
-    // Bodies come back from the state store by the chunk, and that takes time from everybody.
+    // An evicted body costs a read of its whole page from the state store, which delays all other requests.
     bytes += page.isEvicted && !isFencedRead(now) ? page.bytes : page.lengthAt(location.slot);
     if (responsePage.isFull || (responsePage.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
     const body = location.backlog.bodyOf(page, location.slot);
@@ -52,7 +55,7 @@ export function peekMessages(
   return responsePage.rows;
 }
 
-/** Whether a job is dead or gone, and its last retained event. */
+/** Returns whether the job has ended (is a dead letter or is gone), and its last retained event. */
 export function getJobStatus(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -63,26 +66,26 @@ export function getJobStatus(
   const hasEnded = location === undefined ? id <= lifecycle.ids.last(queue) : stateNameAt(location) === 'dead';
   const lastEvent = lifecycle.events.lastEventOf(queue, id, now.date);
   const [event] = lastEvent ?? [];
-  // A redrive before the switch recorded no event.
+  // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
   const isOutdated = now.rules >= RULES_V4 && event === 'dead' && !hasEnded;
   return [hasEnded, isOutdated ? null : lastEvent];
 }
 
-/** A queue as it is now. */
+/** The current state of a queue, for the node status. */
 export interface QueueView {
   readonly name: string;
   readonly ready: number;
-  /** Includes the blocked messages. */
+  /** Number of delayed messages, including those that are blocked by their message group. */
   readonly delayed: number;
-  /** Messages that wait behind their message group. Left out if there are none. */
+  /** Number of messages that are blocked by their message group. Omitted if 0. */
   readonly blocked?: number;
   readonly taken: number;
   readonly dead: number;
-  /** Messages that ever came into it. */
+  /** The queue's last message ID, which approximates the number of messages ever produced. */
   readonly came: number;
-  /** How far jobs are that are under way. Left out where none says so. */
+  /** Latest progress percentages of running jobs. Omitted if no job has reported progress. */
   readonly progress?: readonly number[];
-  /** Those that have messages, or wait for some. */
+  /** Sessions that have in-flight messages from the queue, or are waiting for messages. */
   readonly sessions: readonly number[];
 }
 
@@ -113,7 +116,7 @@ function workerSessionsOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name
   return [...workers];
 }
 
-/** [[name, ready, delayed, taken, dead, age of the oldest that is ready, workers, settings]...] by name. */
+/** Returns one row per queue, sorted by name: the name, the fields of `queueStatsRow`, and the blocked count. */
 export function listQueues(
   lifecycle: MessageLifecycle,
   waiters: WaitQueues,
@@ -145,13 +148,13 @@ export function listQueues(
   return page.rows;
 }
 
-/** `queue.stacks`. Clients match stacks to ids by position, so a partial response would mislead them. */
+/** Returns all requested stack traces or an error, because clients match them to IDs by position. */
 export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
   const traces = ids.map((id) => lifecycle.deadLetterReasons.stackOf(queue, id));
   return listAllOrReject(traces, ids.length, 'request fewer stack traces at a time');
 }
 
-/** [ready, delayed, taken, dead, age of the oldest that is ready, workers, settings] of one queue. */
+/** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
 export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
   const counts = BASIC_STATES.map((state) => lifecycle.countInStates(name, BASIC_STATE_MASKS[state]));
   const age = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
@@ -163,12 +166,12 @@ export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, 
   ];
 }
 
-/** The last field of `queue.list` and `queue.find`. A fenced read stores its response, so it begins at the switch. */
+/** The last field of `queue.list` and `queue.find`. Only under `RULES_V4`, because fenced reads store responses. */
 export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rules }: Instant): number[] {
   return rules >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
 }
 
-/** [[name, body, priority, cron, time zone, every_ms, skips, ms until it comes next or null]...] by name, as many as an answer can hold. */
+/** Returns rows of [name, body, priority, cron, time zone, every_ms, skips, ms until the next run or null]. */
 export function listSchedules(
   schedules: Schedules,
   queue: string,
@@ -200,8 +203,8 @@ export function listSchedules(
 }
 
 /**
- * True for a fenced read, which runs as a log entry. Its response is stored in a row, so it must not depend on what
- * only this replica knows: which bodies are in memory, and since when.
+ * True for a fenced read, which runs as a log entry. Its response is replicated state, so it must not depend on data
+ * that is local to this replica, such as which bodies are in memory or how long messages have been ready.
  */
 function isFencedRead(now: Instant): boolean {
   return 'index' in now;

@@ -1,4 +1,4 @@
-/** What commands were given that their sessions have not confirmed yet, and what those ask for that wait. */
+/** Tracks the deliveries that sessions have not confirmed yet, and the requests of waiting consumers. */
 import { flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { pairKey } from '../keys.js';
@@ -7,27 +7,23 @@ import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /**
- * How messages are asked for. `dequeue`: one, which is gone at once. `take` one, `takeAll` several: they are gone once the command is confirmed.
- * `work`: several, which the worker has to acknowledge.
+ * How a command consumes messages. `dequeue`: one message, deleted immediately. `take` (one message) and `takeAll`
+ * (several): deleted once the session confirms the response. `work`: several, which the worker must acknowledge.
  */
 export const CONSUME_MODES = { dequeue: 0, take: 1, takeAll: 2, work: 3 } as const;
 
-/** What a command asks for. */
 export interface ConsumeRequest {
   readonly mode: number;
-  /** Messages, at most. */
   readonly messages_max: number;
-  /** How long a worker has for them. */
   readonly visibility_ms: number;
 }
 
-/** What a command was given. */
 export interface UnconfirmedDelivery {
   readonly queue: string;
   readonly request: ConsumeRequest;
-  /** Id and delivery of each message, one behind the other. Nothing: it waits; or has confirmed what it had, and may not have more. */
+  /** Flattened (message ID, delivery number) pairs. Empty if the command is waiting, or was already confirmed. */
   readonly messages: readonly number[];
-  /** It was not given at once: then it is confirmed by name, not with all that came before another command. */
+  /** True if the command waited. It is then confirmed individually, not by a cumulative confirmation. */
   readonly waited: boolean;
 }
 
@@ -57,17 +53,16 @@ const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
   since: 3,
 };
 
-/** Loans by (session, lane number). As bounded as the answers that a session leaves unconfirmed. */
+/** Keyed by (session, sequence number). Bounded by the limit on a session's unconfirmed responses. */
 export class UnconfirmedDeliveries {
   readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
-  /** Told from the table: by session the numbers of those that did not wait, ascending. */
+  /** Derived index: for each session, the ascending sequence numbers of its commands that did not wait. */
   readonly #immediateBySession = new Map<number, number[]>();
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
   }
 
-  /** The table was read back. */
   restored(): void {
     for (const [[session, lane], { waited }] of this.#table.scan()) if (!waited) this.#indexImmediate(session, lane);
   }
@@ -76,23 +71,22 @@ export class UnconfirmedDeliveries {
     return this.#table.size === 0 ? undefined : this.#table.get([session, lane]);
   }
 
-  /** A command was given something, or has begun to wait. Numbers of a session rise, but for those that waited. */
+  /** A session's commands must be added in ascending sequence number, except for commands that waited. */
   put(session: number, lane: number, delivery: UnconfirmedDelivery): void {
     this.#table.put([session, lane], delivery);
     if (!delivery.waited) this.#indexImmediate(session, lane);
   }
 
-  /** A command that waited has nothing any more. */
   delete(session: number, lane: number): void {
     if (this.#table.size > 0) this.#table.delete([session, lane]);
   }
 
-  /** A command that did not wait may have nothing any more, and its number stays known: it is not as if it had never been given anything. */
+  /** Clears a confirmed command that did not wait. Its row stays, to distinguish it from one that got no messages. */
   markConfirmed(session: number, lane: number): void {
     this.#table.put([session, lane], CONFIRMED_PLACEHOLDER);
   }
 
-  /** Takes out what was lent at once to commands up to a number. */
+  /** Removes and returns the deliveries to commands that did not wait, up to the given sequence number. */
   removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
     const sequenceNumbers = this.#immediateBySession.get(session);
     if (sequenceNumbers === undefined) return NO_DELIVERIES;
@@ -107,9 +101,9 @@ export class UnconfirmedDeliveries {
     return deliveries;
   }
 
-  /** Takes out all that these sessions have. */
+  /** Removes and returns all unconfirmed deliveries of these sessions. */
   removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
-    // Numbers may be left of commands that have nothing any more.
+    // The index can still have sequence numbers whose rows were deleted, so check both.
     if (this.#table.size === 0 && this.#immediateBySession.size === 0) return [];
     const deliveries: UnconfirmedDelivery[] = [];
     for (const session of sessions) {

@@ -8,11 +8,11 @@ import { RULES_V4 } from '../rules.js';
 import { STATE_MASKS, stateNameAt } from './state-names.js';
 import type { MessageLifecycle } from './stock.js';
 
-/** The most messages, and bytes of bodies, that one call of `repairPriorities` moves. */
+/** Maximum number of messages, and of body bytes, that one call of `repairPriorities` moves. */
 const REPAIRED_MAX = 1000;
 const REPAIRED_BYTES_MAX = 4 << 20;
 
-/** Requeues up to `most` dead letters with a failure count of 0, while the queue has capacity. Returns their number. */
+/** Requeues up to `limit` dead letters with a failure count of 0, while the queue has capacity. Returns the count. */
 export function redriveDeadLetters(lifecycle: MessageLifecycle, queue: string, limit: number, at: Instant): number {
   const messageQueue = lifecycle.messages.find(queue);
   if (messageQueue === undefined || messageQueue.countInState(STATES.dead) === 0) return 0;
@@ -49,7 +49,7 @@ export function purgeMessages(lifecycle: MessageLifecycle, queue: string, ids: r
   lifecycle.events.recordMany(queue, ids, 'purged', at);
 }
 
-/** Returns the state that the message had. Returns undefined if it is gone, or only awaits a confirmation to go. */
+/** Returns the message's previous state, or undefined if it is gone or only awaits the confirmation to be deleted. */
 export function removeMessage(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -65,8 +65,8 @@ export function removeMessage(
 }
 
 /**
- * Makes messages deliverable that a schedule produced before the switch with a priority above the highest. They get
- * the highest priority and new IDs, since no client has seen the old ones. Each call moves a bounded part of them.
+ * Repairs a bounded batch of messages that a schedule produced before `RULES_V4` with a priority above the maximum.
+ * They get the highest priority and new IDs, which is safe because no client has seen the old IDs.
  */
 export function repairPriorities(
   lifecycle: MessageLifecycle,
@@ -82,7 +82,7 @@ export function repairPriorities(
   }
 }
 
-/** The IDs of the first `most` messages whose states are in the bit mask `states`, in delivery order. */
+/** Returns the IDs of the first `limit` messages that match `stateMask`, in delivery order. */
 export function firstMessageIds(queue: MessageQueue | undefined, stateMask: number, limit: number): number[] {
   const ids: number[] = [];
   for (const [{ id }] of queue?.messagesAfter(Number.POSITIVE_INFINITY, 0, stateMask) ?? []) {

@@ -1,4 +1,4 @@
-/** All commands to queues except those that ask for messages. */
+/** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { fromPositional, type QueueSettingsChange, toPositional } from '../../../protocol/services/queue-settings.js';
@@ -20,12 +20,11 @@ import { BASIC_STATE_MASKS, basicStateName, STATE_MASKS, stateNameAt } from './s
 import type { MessageLifecycle } from './stock.js';
 import { encodeAckResults, encodeMessageIds } from './wire.js';
 
-/** An order, and when it is carried out. */
 export interface QueueCommandContext {
   readonly queue: string;
   readonly session: number;
   readonly at: Instant;
-  /** Serves the commands that wait for messages of a queue, because it may have more. */
+  /** Serves the consumers that wait on a queue. Call this when the queue may have more deliverable messages. */
   serveWaiters(queue: string): void;
 }
 
@@ -34,11 +33,11 @@ export const INVALID_VISIBILITY_TIMEOUT = rejection(
   'INVALID',
   `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
 );
-/** The states that a purge without a state removes. */
+/** The states that a purge removes by default: all except in-flight messages. */
 const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
 /**
- * A client whose `queue.extend` fails with NOT_FOUND may never settle the delivery. If that delivery holds a message
- * group, its handler has this long to end, ms.
+ * How long the handler of a removed job can keep blocking its message group after `queue.extend` has failed with
+ * `NOT_FOUND`. The client may never settle such a delivery.
  */
 const HOLD_GRACE_MS = 30_000;
 
@@ -57,7 +56,7 @@ export class QueueCommands {
     return outcome;
   }
 
-  /** Enqueues each message that fits, so that a client never has to retry part of a batch behind its later commands. */
+  /** Enqueues each message that fits, so that a client never has to retry part of a batch after its later commands. */
   produceBatch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
     for (const body of bodies) {
       const tooBig = this.#lifecycle.capacity.checkBodySize(body);
@@ -68,7 +67,7 @@ export class QueueCommands {
     let firstRejection: Outcome | undefined;
     for (const body of bodies) {
       const rejection = this.#lifecycle.capacity.checkAdd(queue, volumeOf(body), at);
-      // The queue cannot be created. That holds for every message, and is expensive to find out.
+      // Stop if the queue cannot be created: that applies to every message, and the check is expensive.
       if (rejection?.form === 'refusal' && rejection.code !== 'QUEUE_FULL') return rejection;
       firstRejection ??= rejection;
       if (rejection === undefined) accepted++;
@@ -79,7 +78,6 @@ export class QueueCommands {
     return result(encodeMessageIds(ids));
   }
 
-  /** Produces messages that come one after the other. */
   produceToGroup(
     [group, newMessages]: ArgumentOf<'queue.line'>,
     { queue, at, serveWaiters }: QueueCommandContext,
@@ -91,7 +89,7 @@ export class QueueCommands {
     return outcome;
   }
 
-  /** Acknowledges messages and produces others in the same entry: all of it or nothing. */
+  /** Acknowledges messages and produces follow-up messages. With follow-up messages, the command is all or nothing. */
   acknowledge(
     [receipts, followUps]: ArgumentOf<'queue.ack'>,
     { queue, at, serveWaiters }: QueueCommandContext,
@@ -115,7 +113,6 @@ export class QueueCommands {
     return result(encodeAckResults(results));
   }
 
-  /** One message is done, and has a result. */
   acknowledgeWithResult(
     [id, delivery, value]: ArgumentOf<'queue.finish'>,
     { queue, at, serveWaiters }: QueueCommandContext,
@@ -142,14 +139,14 @@ export class QueueCommands {
     );
   }
 
-  /** Released behaviour: `queue.set` applies the deduplication window again even if the argument omits it. */
+  /** For compatibility, `queue.set` reapplies the deduplication window even if the argument omits it. */
   setPositional(argument: ArgumentOf<'queue.set'>, context: QueueCommandContext): Outcome {
     const { settings } = this.#lifecycle;
     const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...fromPositional(argument) };
     return this.#changeSettings(change, context) ?? encodeResult(toPositional(settings.get(context.queue)));
   }
 
-  /** Released behaviour: `queue.keep` does not serve waiters. */
+  /** For compatibility, `queue.keep` does not serve waiting consumers. */
   setRetention([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: QueueCommandContext): Outcome {
     return this.#lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms);
   }
@@ -194,7 +191,7 @@ export class QueueCommands {
         queue,
         id,
       });
-    // A redriven job that is blocked must not run next to the job whose turn it is.
+    // A redriven job that is blocked must not run concurrently with the active job of its message group.
     const isBlocked = at.rules >= RULES_V4 && stateNameAt(location) === 'blocked';
     if (receipt.code === ACK_STATUS.late && (isBlocked || availableConcurrency(this.#lifecycle, queue) <= 0))
       return rejection(
@@ -245,14 +242,14 @@ export class QueueCommands {
     const ids = firstMessageIds(this.#lifecycle.messages.find(queue), stateMask, moves_per_command_max.value);
     const count = ids.length;
     purgeMessages(this.#lifecycle, queue, ids, at);
-    // Counted before `serve`, which may give out messages in place of those that were taken. After the switch, jobs that
-    // the purge has unblocked do not count as left either, or the client would go on and purge their whole group.
+    // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
+    // that this purge has unblocked, or the client would continue and purge their whole message group.
     const remaining = at.rules >= RULES_V4 ? countBefore - count : this.#lifecycle.countInStates(queue, stateMask);
     serveWaiters(queue);
     return encodeResult([count, remaining]);
   }
 
-  /** Purges from the highest id down, so that later commands of the same purge skip the jobs that it has unblocked. */
+  /** Purges from the highest ID down, so that later commands of the same purge skip the jobs that it has unblocked. */
   clear([state, belowId]: ArgumentOf<'queue.clear'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
     const { value: limit } = moves_per_command_max;
     const stateMask = state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state];
@@ -263,7 +260,7 @@ export class QueueCommands {
     return encodeResult([ids.length, ids[limit - 1] ?? 0]);
   }
 
-  /** `allStates`: false for `queue.remove`, whose clients do not know the state `blocked`. */
+  /** `allStates` is false for `queue.remove`, whose clients do not know the state `blocked`. */
   remove(
     [id]: ArgumentOf<'queue.remove'>,
     { queue, at, serveWaiters }: QueueCommandContext,
@@ -275,7 +272,7 @@ export class QueueCommands {
     return encodeResult(state === 'blocked' && !allStates ? 'delayed' : state);
   }
 
-  /** A worker gives a message back: what has become of it, and in how many ms it is ready. */
+  /** Handles a nack or a failure. Responds with [the message's new state, ms until it is ready]. */
   #returnMessage(
     { queue, at, serveWaiters }: QueueCommandContext,
     id: number,
@@ -285,7 +282,7 @@ export class QueueCommands {
     if (this.#lifecycle.endRemovedDelivery(queue, id, delivery)) serveWaiters(queue);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
-    // When the time of the worker was up, the message has failed already and is back in its queue.
+    // If the visibility timeout has expired, the message has already been failed and requeued.
     if (receipt.code === ACK_STATUS.done) settle(receipt.location);
     const location = this.#lifecycle.messages.find(queue)?.find(id);
     const { bits, due } = location?.page.recordAt(location.slot) ?? NEW_RECORD;
@@ -300,7 +297,7 @@ export class QueueCommands {
     return status;
   }
 
-  /** The message of a receipt, or why the receipt is not valid any more. */
+  /** Returns the location of a receipt's message, or an error response if the receipt is no longer valid. */
   #resolveReceipt(
     queue: string,
     id: number,
@@ -313,19 +310,17 @@ export class QueueCommands {
       : { ...status, location };
   }
 
-  /** Why these cannot all be acknowledged, or undefined. */
   #validateReceipts(queue: string, receipts: readonly (readonly [number, number])[]): Outcome | undefined {
     for (const [id, delivery] of receipts) {
       const status = this.#checkAndCountReceipt(queue, id, delivery);
       const rejection = receiptError(queue, id, status);
       if (rejection !== undefined) return rejection;
-      // The message is gone, so somebody has acknowledged it, and produced what was to come of it.
+      // A missing message was acknowledged before, so its follow-up messages have already been produced.
       if (status.location === undefined) return messageNotFound(queue, id);
     }
     return undefined;
   }
 
-  /** Why messages for several queues cannot all be produced, or undefined. */
   #validateFollowUps(
     followUps: readonly (readonly [string, Buffer, number, number])[],
     at: Instant,
@@ -347,7 +342,6 @@ function encodeResult(value: unknown): Outcome {
   return result(encode(value));
 }
 
-/** Why a message cannot be acknowledged, or undefined. */
 function receiptError(queue: string, id: number, { code, delivery }: ReceiptStatus): Outcome | undefined {
   const details = { queue, id, delivery };
   if (code === ACK_STATUS.unknown)

@@ -1,26 +1,22 @@
-/** By which ids producers call their messages, so that one that is sent again is not produced again: each for a time of its own. */
+/** Deduplication IDs that each have their own expiry time. Used for recurring messages and for old log entries. */
 import { tuple, u53 } from '../../../protocol/fields.js';
 import { type TupleKey, tupleKey } from '../keys.js';
 import { plainRow } from '../stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
-/** (queue, dedup id). */
 const DEDUP_KEY = tupleKey('string', 'string');
 type DedupKey = TupleKey<readonly ['string', 'string']>;
-/** (queue, id of the message). */
 const MESSAGE_KEY = tupleKey('string', 'number');
-/** (cluster time, queue, dedup id). */
+/** (expiry in cluster time, queue, deduplication ID). */
 const EXPIRY_KEY = tupleKey('number', 'string', 'string');
 const DEDUP_ROW = { ...plainRow(tuple(u53, u53)), since: 3 };
 
-/** Until then an id counts whose message comes again and again: as long as that is there. */
+/** The expiry time of a recurring message's deduplication ID, which is valid as long as the message exists. */
 export const NEVER_EXPIRES = Number.MAX_SAFE_INTEGER;
 
 export class RecurringDedupIds {
-  /** -> [id of the message, until when it counts]. */
   readonly #table: Table<DedupKey, readonly [id: number, expiresAt: number]>;
-  /** Told from the table; and the dedup ids by message. */
   readonly #byExpiry: SortedIndex<TupleKey<readonly ['number', 'string', 'string']>, null> = createIndex(
     EXPIRY_KEY.compare,
   );
@@ -30,7 +26,6 @@ export class RecurringDedupIds {
     this.#table = tables.open('queues.produced', DEDUP_KEY, DEDUP_ROW);
   }
 
-  /** The table was read back. */
   restored(): void {
     for (const [[queue, dedupId], [id, expiresAt]] of this.#table.scan())
       this.#addToIndexes(queue, dedupId, id, expiresAt);
@@ -40,14 +35,13 @@ export class RecurringDedupIds {
     return this.#table.size;
   }
 
-  /** The id of the message that was produced under that one; '' is none. */
+  /** Returns the ID of the message that was produced with this deduplication ID, unless the latter has expired. */
   find(queue: string, dedupId: string, time: number): number | undefined {
     if (dedupId === '') return undefined;
     const [id, expiresAt = 0] = this.#table.get([queue, dedupId]) ?? [];
     return expiresAt > time ? id : undefined;
   }
 
-  /** The message that comes again and again under that id. */
   findRecurring(queue: string, dedupId: string): number | undefined {
     const [id, expiresAt] = this.#table.get([queue, dedupId]) ?? [];
     return expiresAt === NEVER_EXPIRES ? id : undefined;
@@ -59,7 +53,7 @@ export class RecurringDedupIds {
     this.#addToIndexes(queue, dedupId, id, expiresAt);
   }
 
-  /** So many come: forgets twice as many whose time is over. */
+  /** Amortized cleanup: removes up to two expired deduplication IDs for each one that is being added. */
   removeExpired(time: number, addedCount: number): void {
     for (let i = 0; i < 2 * addedCount; i++) {
       const [[expiresAt, queue, dedupId]] = this.#byExpiry.first() ?? [[Number.POSITIVE_INFINITY, '', '']];
@@ -68,7 +62,6 @@ export class RecurringDedupIds {
     }
   }
 
-  /** Frees the deduplication id of a message, if it has one. */
   removeForMessage(queue: string, messageId: number): void {
     const dedupId = this.#byMessage.get([queue, messageId]);
     if (dedupId !== undefined) this.#delete(queue, dedupId);

@@ -1,4 +1,4 @@
-/** `queue.produce`: messages come into a queue, all or none, but for those that were produced before. */
+/** Handles `queue.produce`: skips duplicates, and adds either all of the remaining messages or none. */
 
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { PRIORITY } from '../../../protocol/services/queues.js';
@@ -17,7 +17,7 @@ type NewMessageTuple = ProduceArgument[0][number];
 
 const INVALID_PRIORITY = rejection('INVALID', `a message priority must be ${PRIORITY.lowest} to ${PRIORITY.highest}`);
 
-/** Before dates. */
+/** Returned only until the shard has switched to wall-clock time. */
 const TOO_MANY_DEDUP_IDS = rejection(
   'QUEUE_FULL',
   'this shard has reached its limit of deduplication IDs: set a shorter dedup-window',
@@ -32,7 +32,7 @@ export class ProduceHandler {
     this.#limits = limits;
   }
 
-  /** `group`: that of all of them; '' for none. */
+  /** `group` is the message group of all new messages, or '' for none. */
   produce(queue: string, [newMessages, every_ms]: ProduceArgument, at: Instant, group = ''): Outcome {
     const { counts, settings } = this.#lifecycle;
     const { dedup_window_ms } = settings.get(queue);
@@ -62,12 +62,11 @@ export class ProduceHandler {
     return result(encodeProduceResults(results));
   }
 
-  /** Why a message cannot be produced, or undefined. */
   validateMessage(body: Buffer, priority: number): Outcome | undefined {
     return priority > PRIORITY.highest ? INVALID_PRIORITY : this.#lifecycle.capacity.checkBodySize(body);
   }
 
-  /** The message that stands for a product already. One that comes again and again is what was said of it last: another body or time is another message. */
+  /** Returns the ID of the duplicated message. A recurring one must also match in body, priority, interval and TTL. */
   #findDuplicate(queue: string, newMessage: NewMessageTuple, every_ms: number, at: Instant): number | undefined {
     const [body, , priority, dedupId, expire_ms] = newMessage;
     if (dedupId === '') return undefined;
@@ -99,14 +98,14 @@ export class ProduceHandler {
     }
     const id = this.#lifecycle.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);
     if (!isDeduplicated) return id;
-    // One that comes again and again is known by its id for as long as it does.
+    // The deduplication ID of a recurring message stays valid for as long as the message recurs.
     if (every_ms > 0) recurringDedupIds.add(queue, dedupId, id, NEVER_EXPIRES);
     else if (at.hasTimestamp) dedupWindow.add(queue, dedupId, id, at.time);
     else recurringDedupIds.add(queue, dedupId, id, at.time + settings.get(queue).dedup_window_ms);
     return id;
   }
 
-  /** Why a queue cannot remember more ids, or undefined. Makes room first, of those that count no more. */
+  /** Removes expired deduplication IDs, then returns an error response if the new IDs would exceed a limit. */
   #checkDedupCapacity(
     queue: string,
     ids: readonly string[],
@@ -142,7 +141,6 @@ export class ProduceHandler {
   }
 }
 
-/** What a message adds to its queue. */
 export function volumeOf({ length }: Buffer): MessageVolume {
   return { messages: 1, bytes: length };
 }

@@ -1,6 +1,6 @@
 /**
- * The service of a shard that keeps its queues. It gives messages to commands that ask for some, or lets them wait in line for the next. A queue consists of its
- * messages, its line and its settings; nothing is kept of a queue that has none of these.
+ * The queue service of a shard. It delivers messages to consumers, or makes them wait for the next message. A queue
+ * consists only of its messages, waiters and settings, so nothing is stored for a queue that has none of these.
  */
 
 import { encode } from '../../../protocol/codec.js';
@@ -95,13 +95,13 @@ const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {
 
 const SETTING_NOT_AVAILABLE = rejection('INVALID', 'this queue setting is not available until all nodes are upgraded');
 const NO_MESSAGES = writeDeliveries([]);
-/** Messages and waits that one entry deals with because their time has come. The rest is left for the next entry, which follows at once. */
+/** Maximum number of timers that one log entry fires. The next entry follows immediately and fires the rest. */
 const TIMERS_PER_ENTRY_MAX = 1000;
 
-/** Waiters of a line that are looked at, from the first on, while messages that may kill their workers are kept apart (returned.ts). */
+/** Maximum number of waiters that are examined to find a recipient while messages are quarantined. */
 const SCANNED_WAITERS_MAX = 1000;
 
-/** Queues that count as recent after a start. People see these until others have something to do. */
+/** Maximum number of queues that count as recently active after a start, so that the status has some to show. */
 const INITIAL_RECENT_QUEUES_MAX = 1000;
 
 const WAITER_FIELDS = tuple(u53, u53, u53);
@@ -113,12 +113,10 @@ const WAITER_ROW: WaiterCodec<Waiter> = {
   },
 };
 
-/** Those who wait for messages. */
 export function openQueueWaiters(tables: Tables): WaitQueues {
   return new WaitQueues(tables, 'queues.waiters', WAITER_ROW);
 }
 
-/** Queues by name; '' is the default one. */
 export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations {
   readonly declaration = QUEUE_SERVICE;
   readonly reservations = this;
@@ -128,9 +126,8 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
   readonly #capacity: QueueCapacity;
   readonly #commands: QueueCommands;
   readonly schedules: Schedules;
-  /** Commands that wait for messages. None does while there is a message that may be given out. */
+  /** Commands that wait for messages. No command waits while a message can be delivered to it. */
   readonly #waiters: WaitQueues;
-  /** Messages that were given and are not confirmed, and what waiting commands have asked for. */
   readonly #unconfirmed: UnconfirmedDeliveries;
   readonly #recentlyActive = new RecentNames();
   readonly #configure = this.#wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
@@ -165,7 +162,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     'queue.discard': this.#wrapHandler((argument, context) => this.#commands.remove(argument, context, true)),
     'queue.clear': this.#wrapHandler((argument, context) => this.#commands.clear(argument, context)),
     'queue.set': this.#wrapHandler((argument, context) => this.#commands.setPositional(argument, context)),
-    // A replica of an earlier release rejects a newer setting as malformed, before any side effect of `on`.
+    // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
       const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rules);
@@ -176,7 +173,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     'queue.look': withQueueName((argument, queue, now) =>
       result(encode(peekMessages(this.#lifecycle, queue, argument, false, now))),
     ),
-    // Before the switch, counts and purges include blocked messages in `delayed`. The client then uses `queue.look`.
+    // Before `RULES_V4`, `delayed` includes blocked messages. This error makes the client fall back to `queue.look`.
     'queue.peek': withQueueName((argument, queue, now) =>
       now.rules < RULES_V4
         ? rejection('UNKNOWN_COMMAND')
@@ -230,7 +227,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.#lifecycle, queue, argument)),
   };
 
-  /** `messages`: an empty store for the messages of all queues. */
+  /** `messages` must be an empty store. */
   constructor(
     tables: Tables,
     messages = new MessageStore(),
@@ -249,7 +246,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
   }
 
   onRestored(time: number): void {
-    // Before the switch the rate limiter reads this clock. The checkpoint's time is the closest value that is known.
+    // Before `RULES_V4`, the rate limiter reads this clock. The checkpoint's time is the closest known value.
     this.#messages.setTime(time);
     this.#waiters.onRestored();
     this.#unconfirmed.restored();
@@ -264,14 +261,14 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
       if (count++ < INITIAL_RECENT_QUEUES_MAX) this.#recentlyActive.touch(name);
   }
 
-  /** The queues that had something to do last, and still have messages or workers. */
+  /** Returns the most recently active queues that still have messages or workers. */
   recentQueues(): QueueView[] {
     return [...this.#recentlyActive.all()]
       .map((name) => toQueueView(this.#lifecycle, this.#waiters, name))
       .filter(({ ready, delayed, taken, dead, sessions }) => ready + delayed + taken + dead + sessions.length > 0);
   }
 
-  /** True if that delivery of a message is in flight, and was made to `session`. */
+  /** True if this delivery of the message is in flight, and was made to `session`. */
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
     const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
     return code === ACK_STATUS.done && location?.page.recordAt(location.slot).holder === session;
@@ -296,7 +293,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     });
   }
 
-  /** All sessions leave their lines first, so that none of them gets what another one leaves behind. */
+  /** Removes the waiters of all ending sessions first, so that none of them receives a message that another frees. */
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     const lifecycle = this.#lifecycle;
     for (const session of sessions) {
@@ -326,7 +323,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     this.#serveUnblockedSessions(at, effects);
   }
 
-  /** Deals with messages whose time has come, and with waits that are over, in the order of their times. */
+  /** Fires due message timers and wait timeouts in chronological order. */
   advance(at: Position, effects: Effects): void {
     this.#messages.setTime(at.time);
     this.#lifecycle.quarantine.expireIsolations(at.time);
@@ -366,7 +363,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     const deliveries: DeliveryTuple[] = [];
     for (const [id, delivery] of toPairs(messages)) {
       const location = this.#messages.find(queue)?.find(id);
-      // A message that the worker has lost for good is no longer part of the answer.
+      // Omit a message that the worker has permanently lost from the repeated response.
       if (
         location === undefined ||
         (request.mode === CONSUME_MODES.work && !isCurrentDelivery(this.#lifecycle, queue, location, delivery))
@@ -449,7 +446,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     };
   }
 
-  /** The queue that a command is about, and that has something to do now. */
+  /** Returns the name of the command's queue, after updating the clock and marking the queue as recently active. */
   #prepareQueue({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
     this.#messages.setTime(at.time);
@@ -458,7 +455,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     return queue;
   }
 
-  /** Carries out an order. Workers may have less to do after it. */
+  /** Wraps a command handler. The command can free workers, so they and event listeners are served afterwards. */
   #wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome) {
     return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
       const queue = this.#prepareQueue(command, at);
@@ -483,11 +480,11 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     return rejection ?? result(TRUE_VALUE);
   }
 
-  /** Produces what schedules say. One whose queue is full is left out this time. */
+  /** Produces a message for each due schedule. If the queue is full, that run is skipped. */
   #runDueSchedules(at: Position, effects: Effects): void {
     for (const { queue, schedule } of this.schedules.takeDue(at)) {
       const { body } = schedule;
-      // Release 0.2.0 stored schedules with any priority.
+      // Release 0.2.0 stored schedules without validating their priority.
       const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
       if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
       this.#lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
@@ -496,7 +493,6 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     }
   }
 
-  /** Appends a message: its id. The body is copied. */
   #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {
     const rejection =
       this.#capacity.checkBodySize(body) ?? this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
@@ -524,14 +520,14 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     return this.#deliverOrWait(command, request, wait_ms, at, effects);
   }
 
-  /** Gives the command messages. When there are none, it is answered so at once, or waits in line if `wait_ms` > 0. */
+  /** Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0. */
   #deliverOrWait(command: Command, request: ConsumeRequest, wait_ms: number, at: Position, effects: Effects): Outcome {
     const queue = this.#prepareQueue(command, at);
     const waiterCount = this.#waiters.lengthOf(queue);
     const choice = this.#chooseDelivery(queue, command.session, request, waiterCount);
     const outcome = this.#deliverMessages(queue, command, request, choice, false, at);
     if (outcome !== undefined) {
-      // Other workers got nothing until this one was served.
+      // Other workers were held back until the quarantined message was delivered.
       if (choice !== 'next') this.#serveWaiters(queue, at, effects);
       return outcome;
     }
@@ -551,7 +547,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     return PENDING;
   }
 
-  /** What a session may be given that has `ahead` others before it in line. Only for workers this may be other than the next message. */
+  /** Chooses what a consumer can receive. Only `work` requests are affected by the poison message quarantine. */
   #chooseDelivery(queue: string, session: number, { mode }: ConsumeRequest, waitersAhead: number): DeliveryChoice {
     const { quarantine } = this.#lifecycle;
     if (quarantine.isEmpty || mode !== CONSUME_MODES.work) return 'next';
@@ -562,7 +558,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     });
   }
 
-  /** Gives a command what was chosen: the first messages, as many as it asks for and an answer can hold, or one certain message. Undefined when there is nothing to give. */
+  /** Delivers the chosen message, or as many ready ones as the limits allow. Returns undefined if there are none. */
   #deliverMessages(
     name: string,
     { session, lane }: CommandId,
@@ -597,7 +593,6 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     return deliveryResponse(request, deliveries);
   }
 
-  /** The session has received what a command was given. */
   #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
     const { mode, visibility_ms } = request;
     for (const [id, delivery] of toPairs(messages))
@@ -605,7 +600,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
       else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, delivery, { session, visibility_ms }, at);
   }
 
-  /** Gives messages to the commands that wait for them. Called whenever a queue may have more to give. */
+  /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
   #serveWaiters(queue: string, at: Position, effects: Effects): void {
     while (
       this.#waiters.lengthOf(queue) > 0 &&
@@ -620,7 +615,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     }
   }
 
-  /** Takes the first waiter out of a line that may be given something now and whose session has room for an outcome. */
+  /** Dequeues the first eligible waiter. Rejects waiters whose session cannot hold another unconfirmed response. */
   #takeEligibleWaiter(queue: string, effects: Effects): readonly [Waiter, DeliveryChoice] | undefined {
     for (;;) {
       const next = this.#findEligibleWaiter(queue);
@@ -633,7 +628,6 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     }
   }
 
-  /** The first waiter of a line that may be given something now, and what. */
   #findEligibleWaiter(queue: string): readonly [Waiter, DeliveryChoice] | undefined {
     const hasReadyMessages = (this.#messages.find(queue)?.readyCount ?? 0) > 0;
     let waitersAhead = 0;
@@ -647,10 +641,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     return undefined;
   }
 
-  /**
-   * Serves workers from all queues that got nothing while a message was kept apart, and may get something now. Tells those who listen what has become of
-   * jobs.
-   */
+  /** Notifies job event listeners, and serves the workers that a quarantine had held back, on all queues. */
   #serveUnblockedSessions(at: Position, effects: Effects): void {
     this.#lifecycle.events.notifyListeners(at, effects);
     const { decreasedSessions } = this.#messages.inFlight;
@@ -666,18 +657,16 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
       for (const { name } of [...this.#waiters.ofSession(session)]) this.#serveWaiters(name, at, effects);
   }
 
-  /** What a waiting command has asked for. */
   #requestOf({ session, lane }: CommandId): ConsumeRequest {
     return this.#unconfirmed.get(session, lane)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
   }
 }
 
-/** The answer when there are no messages. */
 function emptyResponse({ mode }: ConsumeRequest): Outcome {
   return result(mode === CONSUME_MODES.takeAll || mode === CONSUME_MODES.work ? NO_MESSAGES : NULL_VALUE);
 }
 
-/** The answer with messages that are lent: they are the session's only once it confirms the command. */
+/** Builds a response whose messages belong to the session only once it confirms the command. */
 function deliveryResponse({ mode }: ConsumeRequest, deliveries: readonly DeliveryTuple[]): Outcome {
   const [first] = deliveries;
   if (mode !== CONSUME_MODES.take || first === undefined)
@@ -690,7 +679,7 @@ function* toPairs(numbers: readonly number[]): IterableIterator<readonly [number
   for (let i = 0; i < numbers.length; i += 2) yield [numbers[i] as number, numbers[i + 1] as number];
 }
 
-/** A handler that gets the name of the queue. */
+/** Wraps a handler so that it receives the queue name, or the default queue's name if the command has none. */
 function withQueueName<A>(handle: (argument: A, queue: string, now: Instant) => Outcome) {
   return (argument: A, { name }: Pick<Command, 'name'>, now: Instant): Outcome =>
     handle(argument, name || DEFAULT_QUEUE, now);

@@ -1,27 +1,22 @@
-/** The recent deliveries of a rate-limited queue, counted in slots so that the state is bounded whatever the rate. */
+/** A sliding window of a rate-limited queue's deliveries, counted in time slots to bound its size at any rate. */
 
-/**
- * How long a delivery counts against the limit, ms. The 40 ms beyond one second absorb differences in the time that
- * deliveries take to be committed and to reach their workers.
- */
+/** How long a delivery counts against the rate limit. The extra 40 ms absorb jitter in commit and network latency. */
 const WINDOW_MS = 1040;
-/** Longer slots would lower the sustained throughput. */
+/** Duration of one slot of the rate window. Longer slots would lower the sustained throughput. */
 const SLOT_MS = 16;
 export const WINDOW_SLOTS_MAX = WINDOW_MS / SLOT_MS + 1;
 
-/** All deliveries of a slot count as if they had happened at `last_ms` (cluster time), which errs on the safe side. */
+/** All deliveries in a slot count as made at `last_ms` (cluster time), so the rate limit is never exceeded. */
 type WindowSlot = readonly [last_ms: number, count: number];
-/** Oldest slot first. */
+/** Sorted from the oldest slot to the newest. */
 export type RateWindow = readonly WindowSlot[];
 
-/** The number of deliveries that count against the limit at `time`. */
 export function countDeliveriesAt(window: RateWindow, time: number): number {
   let total = 0;
   for (const [last_ms, count] of window) if (last_ms + WINDOW_MS > time) total += count;
   return total;
 }
 
-/** The window after one more delivery at `time`. */
 export function withDelivery(window: RateWindow, time: number): RateWindow {
   const slots = window.filter(([last_ms]) => last_ms + WINDOW_MS > time);
   const [last_ms, count] = slots.at(-1) ?? [Number.NEGATIVE_INFINITY, 0];
@@ -30,7 +25,7 @@ export function withDelivery(window: RateWindow, time: number): RateWindow {
   return slots;
 }
 
-/** The cluster time from which fewer than `rate` deliveries count; 0 if that is always so. */
+/** Returns the cluster time from which the window has fewer than `rate` deliveries, or 0 if it always has. */
 export function windowFullUntil(window: RateWindow, rate: number): number {
   let total = 0;
   for (let i = window.length - 1; i >= 0; i--) {

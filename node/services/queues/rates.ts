@@ -1,7 +1,7 @@
 /**
- * Rate limits of queues, in cluster time. Pacing spreads deliveries evenly, and allows a burst of a tenth of the rate
- * so that a worker with a long round trip can keep up. Pacing alone would allow 110 % of the rate in one second, so
- * after the switch a sliding window (rate-window.ts) also caps the deliveries in any second.
+ * Enforces the rate limits of queues, in cluster time. Pacing spreads deliveries evenly, and allows a burst of a tenth
+ * of the rate so that a worker with a long round trip can keep up. Pacing alone would allow 110 % of the rate in one
+ * second, so under `RULES_V4` a sliding window also caps the deliveries in any second.
  */
 
 import { list, tuple, u32, u53 } from '../../../protocol/fields.js';
@@ -13,13 +13,13 @@ import type { Tables } from '../tables.js';
 import { countDeliveriesAt, type RateWindow, WINDOW_SLOTS_MAX, windowFullUntil, withDelivery } from './rate-window.js';
 
 const SECOND_US = 1_000_000;
-/** So long before its turn a message may go out, µs. */
+/** How long before its paced time a message can be delivered, in µs. */
 const BURST_ALLOWANCE_US = SECOND_US / 10;
 
 interface RateState {
-  /** Messages a second. */
+  /** Messages per second. */
   readonly rate: number;
-  /** When the next delivery has its turn, µs of cluster time. A full window postpones the turn. */
+  /** The paced time of the next delivery, in µs of cluster time. A full sliding window postpones it. */
   readonly next_us: number;
 }
 
@@ -37,11 +37,11 @@ const compareThrottleKeys = tupleKey('number', 'string').compare;
 
 export class RateLimiter {
   readonly #table: Table<string, RateState>;
-  /** Empty before the switch. */
+  /** Empty before `RULES_V4`. */
   readonly #windows: Table<string, RateWindow>;
   /**
-   * Derived from the rows: (time at which the queue may deliver again in ms, queue), for exactly those queues for which
-   * that time is later than the last entry. An additional item would make this replica serve a queue that others do not.
+   * Derived index of (time in ms at which the queue can deliver again, queue). It must contain exactly the queues whose
+   * time is after the last log entry, or this replica would serve a queue that other replicas do not.
    */
   readonly #throttled: SortedIndex<readonly [number, string], null> = createIndex(compareThrottleKeys);
 
@@ -50,7 +50,7 @@ export class RateLimiter {
     this.#windows = tables.open('queues.rates.windows', stringKey, WINDOW_ROW);
   }
 
-  /** `time`: cluster time of the last entry, ms. */
+  /** `time` is the cluster time of the last applied log entry, in ms. */
   restored(time: number): void {
     for (const [queue, { next_us }] of this.#table.scan())
       if (earliestDeliveryTime(next_us) > time) this.#throttled.put([earliestDeliveryTime(next_us), queue], null);
@@ -60,17 +60,16 @@ export class RateLimiter {
     return this.#table.size;
   }
 
-  /** Messages a second; 0: no limit. */
+  /** Returns the queue's rate limit in messages per second, or 0 if it has none. */
   rateOf(queue: string): number {
     return this.#table.size === 0 ? 0 : (this.#table.get(queue)?.rate ?? 0);
   }
 
-  /** The queues that have a rate limit, by name. */
   *limitedQueues(): IterableIterator<string> {
     for (const [queue] of this.#table.scan()) yield queue;
   }
 
-  /** Sets how many a second; 0 for any number. */
+  /** Sets the queue's rate limit in messages per second. 0 removes the limit. */
   set(queue: string, rate: number, time: number, rules: number): void {
     const previous = this.#table.get(queue);
     if (previous !== undefined) this.#throttled.delete([earliestDeliveryTime(previous.next_us), queue]);
@@ -80,13 +79,12 @@ export class RateLimiter {
       this.#windows.delete(queue);
     } else if (rules < RULES_V4) this.#put(queue, { rate, next_us }, time);
     else {
-      // A higher rate applies at once. Deliveries under the previous rate count against the new one.
+      // A higher rate applies immediately. Deliveries under the previous rate count against the new rate.
       const paced = Math.min(next_us, time * 1000 + BURST_ALLOWANCE_US + intervalOf(rate));
       this.#put(queue, { rate, next_us: nextPacedTime(paced, this.#windows.get(queue) ?? [], rate, time) }, time);
     }
   }
 
-  /** How many messages of a queue may be given out now. */
   allowedDeliveries(queue: string, time: number): number {
     const state = this.#table.size === 0 ? undefined : this.#table.get(queue);
     if (state === undefined) return Number.POSITIVE_INFINITY;
@@ -98,7 +96,6 @@ export class RateLimiter {
     return window === undefined ? paced : Math.min(paced, state.rate - countDeliveriesAt(window, time));
   }
 
-  /** One was given out. */
   recordDelivery(queue: string, time: number, rules: number): void {
     const state = this.#table.size === 0 ? undefined : this.#table.get(queue);
     if (state === undefined) return;
@@ -114,7 +111,7 @@ export class RateLimiter {
     this.#put(queue, { rate, next_us: nextPacedTime(paced_us + intervalOf(rate), window, rate, time) }, time);
   }
 
-  /** The next queue that may give out more again, once. */
+  /** Removes and returns the next throttled queue that can deliver again at `time`. */
   shiftUnthrottled(time: number): string | undefined {
     const [first] = this.#throttled.first() ?? [];
     if (first === undefined) return undefined;
@@ -124,7 +121,7 @@ export class RateLimiter {
     return queue;
   }
 
-  /** When a queue may give out more, counted ms, or Infinity. */
+  /** The cluster time in ms at which the next throttled queue can deliver again, or Infinity. */
   deadline(): number {
     return earliest(this.#throttled);
   }
@@ -136,21 +133,21 @@ export class RateLimiter {
   }
 }
 
-/** The time between two turns, µs. Rounded down, because the window enforces the limit. */
+/** The interval between two paced deliveries, in µs. Rounded down, because the sliding window enforces the limit. */
 function intervalOf(rate: number): number {
   return Math.floor(SECOND_US / rate);
 }
 
 /**
- * The next turn, µs: `paced`, or later if the window is full. `opens` is then the time at which the window has room,
- * so `held` wakes the queue. No burst builds up meanwhile, or the first burst would repeat every second.
+ * Returns the next paced time in µs: `paced`, or later if the window is full, so that the queue wakes exactly when the
+ * window has capacity. No burst allowance builds up during that wait, or the first burst would repeat every second.
  */
 function nextPacedTime(paced: number, window: RateWindow, rate: number, time: number): number {
   const until = windowFullUntil(window, rate);
   return until > time ? Math.max(paced, until * 1000 + BURST_ALLOWANCE_US) : paced;
 }
 
-/** When a message may go out whose turn is then, ms. */
+/** Converts a paced time in µs to the earliest time in ms at which that delivery is allowed. */
 function earliestDeliveryTime(next_us: number): number {
   return Math.max(0, Math.ceil((next_us - BURST_ALLOWANCE_US) / 1000));
 }

@@ -1,7 +1,7 @@
 /**
- * The ids by which producers have called their messages of late, so that one that is sent again is not produced again. There may be hundreds of thousands of
- * them, so they are kept as messages are (services/messages), in the order in which they came. For how long one counts is set for its queue, and looked up
- * when it matters: a shorter time holds at once.
+ * Stores recent deduplication IDs, so that a retried message is not produced twice. There can be hundreds of thousands,
+ * so they are kept in a message store, in order of arrival. Expiry is computed on use from the queue's current
+ * deduplication window, so shortening the window takes effect immediately.
  */
 import { stringKey, tupleKey } from '../keys.js';
 import { MessageStore } from '../messages/messages.js';
@@ -11,16 +11,15 @@ import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { HashIndex } from './hash-index.js';
 
-/** The name under which they stand among the tables of their group. */
 export const DEDUP_IDS_TABLE = 'queues.recent';
 
-/** What an id takes beside its text, bytes: its row among the messages, its time, and a place in the index. */
+/** Memory per deduplication ID in addition to its text: the message index slot, the timestamp and the hash slot. */
 export const DEDUP_ID_OVERHEAD_BYTES = 60;
 
-/** In front of the text of an id stands the counted time at which it came. */
+/** Size of the arrival time (cluster time) that precedes the text of a stored deduplication ID. */
 const TIMESTAMP_BYTES = 6;
 
-/** Ids as messages: each has the id of its message, and its text for a body. */
+/** Stores each deduplication ID as the body of a pseudo-message that has the ID of the real message. */
 class DedupIdStore extends MessageStore {
   override get version(): number {
     return this.size === 0 ? ROWS_VERSION.oldest : 4;
@@ -30,22 +29,21 @@ class DedupIdStore extends MessageStore {
 export class DedupWindow {
   readonly #windowOf: (queue: string) => number;
   readonly #ids = new DedupIdStore();
-  /** Queue -> the last message of which nobody shall be reminded. */
+  /** For each queue, the message ID up to which all deduplication IDs are invalidated. */
   readonly #invalidatedUpTo: Table<string, number>;
-  /** Told from these: by queue, where ids are by the hashes of their texts; ... */
+  /** Derived index: for each queue, the message IDs by the hash of their deduplication ID. */
   readonly #hashIndexes = new Map<string, HashIndex>();
-  /** ... and when the first one of each queue is over: (counted time, queue), and by queue. */
+  /** Derived index of (cluster time at which the queue's oldest deduplication ID expires, queue). */
   readonly #byExpiry: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
   readonly #expiryByQueue = new Map<string, number>();
 
-  /** `windowOf`: for how long an id of a queue counts, ms. */
+  /** `windowOf` returns the deduplication window of a queue, in ms. */
   constructor(tables: Tables, windowOf: (queue: string) => number) {
     this.#windowOf = windowOf;
     tables.add(DEDUP_IDS_TABLE, this.#ids);
     this.#invalidatedUpTo = tables.open('queues.forgotten', stringKey, { ...numberRow, since: 4 });
   }
 
-  /** All was read back. */
   restored(): void {
     for (const queue of this.#ids.nonEmptyQueues()) {
       const hashIndex = this.#hashIndexOf(queue.name);
@@ -60,13 +58,13 @@ export class DedupWindow {
     return this.#ids.size;
   }
 
-  /** What the ids of a queue take, or those of all queues, bytes. */
+  /** Returns the memory used by the deduplication IDs of one queue, or of all queues if `queue` is omitted. */
   bytesOf(queue?: string): number {
     const { size, bytes } = (queue === undefined ? this.#ids : this.#ids.find(queue)) ?? { size: 0, bytes: 0 };
     return bytes + size * (DEDUP_ID_OVERHEAD_BYTES - TIMESTAMP_BYTES);
   }
 
-  /** The message that was produced under that id, if it still counts. */
+  /** Returns the ID of the message that was produced with this deduplication ID within the window, if any. */
   find(queue: string, dedupId: string, time: number): number | undefined {
     const hashIndex = this.#hashIndexes.get(queue);
     if (hashIndex === undefined) return undefined;
@@ -79,7 +77,7 @@ export class DedupWindow {
     return messageId === 0 ? undefined : messageId;
   }
 
-  /** A message was produced under an id that does not count yet. */
+  /** `dedupId` must not already be active in the queue's deduplication window. */
   add(queue: string, dedupId: string, id: number, time: number): void {
     const body = encodeDedupId(dedupId, time);
     this.#ids.getOrCreate(queue).append(id, body);
@@ -87,7 +85,7 @@ export class DedupWindow {
     if (!this.#expiryByQueue.has(queue)) this.updateExpiry(queue);
   }
 
-  /** So many come: takes out twice as many whose time is over, whatever queues they are of; and more of that queue while it has more than `bytes_max`. */
+  /** Removes up to two expired IDs of any queue per added ID, then more of `queue` while it exceeds `bytes_max`. */
   removeExpired(queue: string, time: number, addedCount: number, bytes_max: number): void {
     for (let remaining = 2 * addedCount; remaining > 0; ) {
       const [[expiresAt, oldestQueue]] = this.#byExpiry.first() ?? [[Number.POSITIVE_INFINITY, '']];
@@ -95,11 +93,10 @@ export class DedupWindow {
       remaining -= this.#removeExpiredFrom(oldestQueue, time, remaining);
     }
     while (this.bytesOf(queue) > bytes_max && this.#removeExpiredFrom(queue, time, addedCount) > 0);
-    // Bodies never leave memory here: nothing is to be fetched for those that went.
+    // This store never evicts bodies, so this call only discards the prefetch credit that the removals earned.
     this.#ids.prefetch(1);
   }
 
-  /** Frees the deduplication id of a message, if it has one. */
   removeForMessage(queue: string, id: number): void {
     const hashIndex = this.#hashIndexes.get(queue);
     const ids = hashIndex && this.#ids.find(queue);
@@ -111,13 +108,13 @@ export class DedupWindow {
     this.#ids.prefetch(1);
   }
 
-  /** The ids of a queue count no more, up to that of its last message. */
+  /** Invalidates all deduplication IDs of a queue, up to the message `lastId`. */
   invalidateUpTo(queue: string, lastId: number): void {
     if (this.#hashIndexes.has(queue)) this.#invalidatedUpTo.put(queue, lastId);
     this.updateExpiry(queue);
   }
 
-  /** The time has changed for which the ids of a queue count. */
+  /** Recomputes when the queue's oldest deduplication ID expires. Call this after the queue's window changes. */
   updateExpiry(queue: string): void {
     const previous = this.#expiryByQueue.get(queue);
     const first = this.#ids.find(queue)?.firstReady();
@@ -131,7 +128,7 @@ export class DedupWindow {
     }
   }
 
-  /** Takes the first ids out of a queue whose time is over, so many at most: how many they were. */
+  /** Removes up to `limit` expired deduplication IDs from the front of a queue. Returns the number removed. */
   #removeExpiredFrom(queue: string, time: number, limit: number): number {
     const ids = this.#ids.find(queue);
     if (ids === undefined) return 0;
@@ -155,7 +152,6 @@ export class DedupWindow {
     this.updateExpiry(queue);
   }
 
-  /** Until when an id counts, counted time. */
   #expiryOf(queue: string, id: number, body: Buffer): number {
     const isInvalidated = this.#invalidatedUpTo.size > 0 && id <= (this.#invalidatedUpTo.get(queue) ?? 0);
     return isInvalidated ? 0 : body.readUIntBE(0, TIMESTAMP_BYTES) + this.#windowOf(queue);
@@ -177,7 +173,7 @@ function encodeDedupId(dedupId: string, time: number): Buffer {
   return body;
 }
 
-/** Of the text in a body: FNV-1a of 32 bits, mixed once more. */
+/** Hashes the deduplication ID in a stored body with 32-bit FNV-1a, plus a final mixing step. */
 function hashDedupId(body: Buffer): number {
   let hash = 0x811c9dc5;
   for (let i = TIMESTAMP_BYTES; i < body.length; i++) hash = Math.imul(hash ^ (body[i] as number), 0x01000193);

@@ -1,6 +1,6 @@
 /**
- * Messages that came back because the sessions of their workers had ended: one of them may have killed its worker. Which one it is shows once each is with a
- * session that has nothing else. So each is kept apart for a while: it waits for such a session, and that gets nothing else for as long.
+ * Isolates poison messages. A message that was in flight when its worker's session ended may have crashed the worker.
+ * It is therefore quarantined: it waits for an idle session, which then gets no other message for a limited time.
  */
 
 import { flag, tuple, u32, u53 } from '../../../protocol/fields.js';
@@ -10,38 +10,35 @@ import type { RowCodec } from '../stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
-/** For so long a message is kept apart the first time, ms. */
 const QUARANTINE_MS = 60_000;
-/** So many times as long each further time that it was not alone when its worker died: some take longer to kill it. */
+/** Each further crash with other messages in flight lengthens the quarantine, as a poison message can act slowly. */
 const QUARANTINE_GROWTH = 4;
 const QUARANTINE_MS_MAX = 43_200_000;
 /**
- * A message that comes back unconfirmed so often is taken for received: whoever confirms later than it looks at a message may die of it before. Of a
- * thousand idle workers that die at once, a message hardly ever goes to more than twenty, one after the other.
+ * After this many unconfirmed deliveries, a message counts as received, because it can crash a client that runs the
+ * handler before confirming. Even if 1,000 idle workers die together, a message rarely passes through more than 20.
  */
 const UNCONFIRMED_DELIVERIES_MAX = 20;
 
-/** (queue, id). */
 const MESSAGE_KEY = tupleKey('string', 'number');
 type MessageKey = TupleKey<readonly ['string', 'number']>;
 
-/** Where a message stands in the order in which those of its queue are given out. */
+/** The position of a message in its queue's delivery order. */
 export interface DeliveryRank {
   readonly priority: number;
   readonly id: number;
 }
-/** (queue, priority from the highest on, id). */
+/** (queue, inverted priority, message ID). */
 const RANK_KEY = tupleKey('string', 'number', 'number');
 
 interface QuarantineRecord {
   readonly priority: number;
-  /** How often it has come back without having been confirmed. */
+  /** How many sessions have ended without confirming that the message arrived. */
   readonly unconfirmedCount: number;
-  /** For how long it is kept apart, ms; 0: it is not. */
+  /** Duration of the message's quarantine. 0: the message is not quarantined. */
   readonly quarantine_ms: number;
-  /** It waits for a session that has nothing else. */
   readonly awaitsIdleSession: boolean;
-  /** The session that was given it alone, and gets nothing else before that counted time; 0: there is none. */
+  /** The session that has the message in isolation and gets no other before `isolatedUntil` (cluster time), or 0. */
   readonly session: number;
   readonly isolatedUntil: number;
 }
@@ -72,19 +69,19 @@ const RECORD_ROW: RowCodec<unknown, QuarantineRecord> = {
   since: 4,
 };
 
-/** What a worker gets that asks: that message alone; what comes next in its queue; nothing yet. */
+/** What a worker receives: only the quarantined message with this ID, the next ready messages, or nothing yet. */
 export type DeliveryChoice = number | 'next' | 'later';
 
 export class PoisonQuarantine {
-  /** Sessions that need not be careful any more, since somebody last looked and took them out. */
+  /** Sessions whose isolation has ended. The code that reads this set must clear it. */
   readonly releasedSessions = new Set<number>();
   readonly #table: Table<MessageKey, QuarantineRecord>;
-  /** Told from the table: those that wait, and how many of each queue; ... */
+  /** Derived index of the quarantined messages that wait for an idle session, in delivery order. */
   readonly #waitingMessages: SortedIndex<TupleKey<readonly ['string', 'number', 'number']>, null> = createIndex(
     RANK_KEY.compare,
   );
   readonly #waitingCounts = new Map<string, number>();
-  /** ... (until, session) -> what that has alone, and these sessions. */
+  /** Derived index: (end of the isolation, session) -> the message that the session has in isolation. */
   readonly #byIsolationEnd: SortedIndex<readonly [number, number], MessageKey> = createIndex(comparePairs);
   readonly #isolatedSessions = new Set<number>();
 
@@ -92,24 +89,21 @@ export class PoisonQuarantine {
     this.#table = tables.open('queues.returned', MESSAGE_KEY, RECORD_ROW);
   }
 
-  /** The table was read back. */
   restored(): void {
     for (const [key, record] of this.#table.scan()) this.#addToIndexes(key, record);
   }
 
-  /** Nothing has come back: nobody has to be careful. */
   get isEmpty(): boolean {
     return this.#table.size === 0;
   }
 
-  /** Messages of a queue that wait for a session that has nothing else. */
   waitingCountOf(queue: string): number {
     return this.#waitingCounts.get(queue) ?? 0;
   }
 
   /**
-   * What the worker of a session gets that has so many messages, when `next` gives the first one that is ready. While some wait to be alone that stand before
-   * that, as many workers get nothing new until they have done what they have: `ahead` are held back so already.
+   * Chooses what a worker receives. If quarantined messages precede the first ready message, an idle worker gets one,
+   * and one busy worker per quarantined message is held back until it is idle. `heldBack` counts those already held.
    */
   chooseDelivery(
     queue: string,
@@ -131,7 +125,7 @@ export class PoisonQuarantine {
     return 'next';
   }
 
-  /** The session of a message has ended before it had confirmed it: true when that is to count as if it had. */
+  /** Records that a session ended before confirming the message. Returns true if it counts as received anyway. */
   recordUnconfirmed(queue: string, id: number): boolean {
     const record = this.#recordOf(queue, id);
     if (record.unconfirmedCount >= UNCONFIRMED_DELIVERIES_MAX) return true;
@@ -139,7 +133,7 @@ export class PoisonQuarantine {
     return false;
   }
 
-  /** A message comes back from a worker that died; `alone`: that had nothing else. */
+  /** Quarantines a message whose worker's session ended. `wasAlone`: the worker had no other message in flight. */
   recordWorkerLoss(queue: string, { priority, id }: DeliveryRank, wasAlone: boolean): void {
     const record = this.#recordOf(queue, id);
     const quarantine_ms = wasAlone
@@ -154,7 +148,7 @@ export class PoisonQuarantine {
     });
   }
 
-  /** The delay of a message is over: how long it waits to be alone from now on, ms; 0: it need not, or has done so. */
+  /** When a message's delay ends, starts or ends its wait for an idle session. Returns the wait in ms, or 0. */
   toggleIdleWait(queue: string, id: number): number {
     const record = this.#recordOf(queue, id);
     if (record.quarantine_ms === 0) return 0;
@@ -162,7 +156,6 @@ export class PoisonQuarantine {
     return record.awaitsIdleSession ? 0 : record.quarantine_ms;
   }
 
-  /** A message that waited is given to a session that has nothing else. */
   startIsolation(queue: string, id: number, session: number, time: number): void {
     const record = this.#recordOf(queue, id);
     this.#put([queue, id], {
@@ -173,19 +166,18 @@ export class PoisonQuarantine {
     });
   }
 
-  /** A worker has a message again that had it before: it waits for nobody. */
+  /** Ends a message's wait for an idle session, because its previous worker holds it again. */
   cancelIdleWait(queue: string, id: number): void {
     const record = this.#recordOf(queue, id);
     if (record.awaitsIdleSession) this.#put([queue, id], { ...record, awaitsIdleSession: false });
   }
 
-  /** A message is with its worker no more. */
   endIsolation(queue: string, id: number): void {
     const record = this.#recordOf(queue, id);
     if (record.session > 0) this.#put([queue, id], { ...record, session: 0, isolatedUntil: 0 });
   }
 
-  /** It is known what a message does to its worker, or it is gone. */
+  /** Ends the quarantine of a message that was deleted, or whose effect on workers is now known. */
   remove(queue: string, id: number): void {
     if (this.isEmpty) return;
     const key: MessageKey = [queue, id];
@@ -195,12 +187,11 @@ export class PoisonQuarantine {
     this.#table.delete(key);
   }
 
-  /** When the next session may have more, counted time; or Infinity. */
+  /** The cluster time at which the next session's isolation ends, or Infinity. */
   deadline(): number {
     return earliest(this.#byIsolationEnd);
   }
 
-  /** Time has passed: sessions that have had a message for long may have more. */
   expireIsolations(time: number): void {
     for (let first = this.#byIsolationEnd.first(); first !== undefined; first = this.#byIsolationEnd.first()) {
       const [[isolatedUntil], [queue, id]] = first;
@@ -246,7 +237,7 @@ export class PoisonQuarantine {
   }
 }
 
-/** The highest priority comes first. */
+/** Inverts a priority, so that the highest priority sorts first. */
 function invertPriority(priority: number): number {
   return PRIORITY.highest - priority;
 }

@@ -1,4 +1,4 @@
-/** Whether there is room for more messages in the queues of a shard. */
+/** Checks the capacity limits of a shard's queues. Each check returns an error response, or undefined if it passes. */
 import { type Instant, type Outcome, rejection } from '../machine.js';
 import type { MessageStore } from '../messages/messages.js';
 import type { MessageVolume } from '../messages/tally.js';
@@ -22,7 +22,6 @@ export class QueueCapacity {
     this.#limits = limits;
   }
 
-  /** Why a body is too long, or undefined. */
   checkBodySize({ length }: Buffer): Outcome | undefined {
     const { body_bytes_max } = this.#limits;
     return length > body_bytes_max
@@ -30,14 +29,13 @@ export class QueueCapacity {
       : undefined;
   }
 
-  /** Queues that have messages or a line. Looks at all lines. */
+  /** Number of queues that have messages or waiters. Scans all queues that have waiters. */
   get queueCount(): number {
     let { nonEmptyQueueCount } = this.#messages;
     for (const queue of this.#waiters.names()) if (this.#sizeOf(queue) === 0) nonEmptyQueueCount++;
     return nonEmptyQueueCount;
   }
 
-  /** Why queues cannot take all that, or undefined. */
   checkAddAll(volumes: ReadonlyMap<string, MessageVolume>, at: Instant): Outcome | undefined {
     let pending = ZERO_VOLUME;
     let newQueues = 0;
@@ -51,8 +49,8 @@ export class QueueCapacity {
   }
 
   /**
-   * Why a queue takes no more, or undefined. `before`: what the same command adds to other queues, of which so many are new. Dead messages take no room from
-   * those that are to be done; before dates they did.
+   * `pending` is what the same command adds to other queues, of which `newQueues` do not exist yet. Dead letters do not
+   * count against the limits once the shard has switched to wall-clock time.
    */
   checkAdd(
     queue: string,
@@ -77,7 +75,6 @@ export class QueueCapacity {
     return this.#queueExists(queue) ? undefined : this.checkNewQueue(newQueues);
   }
 
-  /** True while one more message of a queue may be dead, with a body of so many bytes. */
   canAddDeadLetter(queue: string, bytes: number): boolean {
     const { messages_max, bytes_max, full_queues_max } = this.#limits;
     const { deadLetters } = this.#messages.find(queue) ?? { deadLetters: ZERO_VOLUME };
@@ -98,10 +95,10 @@ export class QueueCapacity {
     return this.#messages.find(queue)?.size ?? 0;
   }
 
-  /** Why there cannot be one more queue, or undefined. `others`: new ones of the same command. */
+  /** Checks the limit on the number of queues. `newQueues` counts other queues that the same command creates. */
   checkNewQueue(newQueues = 0): Outcome | undefined {
     const { queues_max } = this.#limits;
-    // Those with both count twice at first: as long as that is few enough nothing has to be looked at.
+    // Fast path: the first sum counts queues with both messages and waiters twice, but needs no scan.
     if (
       this.#messages.nonEmptyQueueCount + this.#waiters.nameCount + newQueues < queues_max ||
       this.queueCount + newQueues < queues_max
@@ -111,7 +108,6 @@ export class QueueCapacity {
   }
 }
 
-/** A queue takes no more, and why. */
 export function queueFullError(queue: string, message: string): Outcome {
   return rejection('QUEUE_FULL', message, { queue });
 }

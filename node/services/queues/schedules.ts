@@ -1,10 +1,10 @@
 /**
- * Schedules produce messages at certain times. Each has a name that is unique in its queue. It is due at regular intervals, or at the times of a cron expression;
- * these are computed by the leader (leader/planner.ts).
+ * Schedules produce messages at fixed intervals, or at the times of a cron expression, which the leader computes
+ * ("plans"). A schedule's name is unique within its queue.
  *
- * An interval is due at a date (dates.ts), which setting the clocks does not move. A cron expression names a time of
- * day, so it is due at a wall time. A `plan` entry of release 0.2.0 converts that time to a date; such a schedule stays
- * due by date until it runs or a `wallPlan` entry replaces the plan.
+ * An interval schedule is due on the Raft group's timeline, which ignores clock jumps. A cron expression names a time
+ * of day, so it is due by the wall clock. A `plan` entry of release 0.2.0 converts that time to the timeline, and the
+ * schedule then stays on the timeline until it runs or a `wallPlan` entry replaces the plan.
  */
 
 import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/fields.js';
@@ -21,50 +21,47 @@ import type { SortedIndex } from '../table.js';
 import { earliest } from '../table.js';
 import type { Tables } from '../tables.js';
 
-/** From this delay on a due time counts as missed, ms: the cluster was down, or the shard had no leader. */
+/** A run that is more overdue than this counts as missed: the cluster was down, or the shard had no leader. */
 const MISSED_AFTER_MS = 60_000;
-/**
- * Up to this delay every run is produced, so that a leader change loses none, ms. After a longer delay, one run
- * replaces all that are overdue.
- */
+/** Runs up to this overdue are all produced, so a leader change loses none. Beyond it, one run replaces them all. */
 export const CATCH_UP_MS = 5000;
-/** Shorter intervals never catch up, because their backlog would delay the other schedules of the shard, ms. */
+/** Shorter intervals never catch up on overdue runs, because that would delay the shard's other schedules. */
 export const CATCH_UP_INTERVAL_MS_MIN = 1000;
 const NEVER = Number.MAX_SAFE_INTEGER;
-/** The due date of a schedule whose next time the leader still has to compute. */
+/** The due time of a cron schedule whose next run the leader has not computed yet. */
 const UNPLANNED = 0;
-/** One entry takes at most this many due schedules, and stops at this many body bytes. The next entry continues. */
+/** Limits on the schedules that one log entry runs, by count and body bytes. The next entry continues. */
 const RUNS_PER_ENTRY_MAX = 1000;
 const RUN_BYTES_PER_ENTRY_MAX = 4 << 20;
-/** Planning a schedule rewrites its body, so one entry stops at this many body bytes. The leader plans the rest again. */
+/** Planning rewrites a schedule's body, so one log entry stops at this many bytes. The leader replans the rest. */
 const PLANNED_BYTES_MAX = 16 << 20;
 
 export interface Schedule {
   readonly body: Buffer;
   readonly priority: number;
-  /** A cron expression, or '' for regular intervals. */
+  /** A cron expression, or '' for an interval schedule. */
   readonly cron: string;
   readonly timezone: string;
   readonly every_ms: number;
-  /** Skip times that were missed. Otherwise one message is produced for all of them. */
+  /** If true, missed runs are skipped. Otherwise one message is produced for all of them. */
   readonly skipsMissed: boolean;
-  /** Index of the entry that last changed the times of the schedule. */
+  /** Index of the log entry that last changed the schedule's timing. */
   readonly changedAtIndex: number;
-  /** Date at which it is due next, ms; or UNPLANNED, or NEVER. */
+  /** Time of the next run on the Raft group's timeline, in ms, or `UNPLANNED` or `NEVER`. */
   readonly due: number;
-  /** With a cron expression: the same time by the wall clock, ms since 1970. */
+  /** For a cron schedule, the time of the next run by the wall clock, in ms since 1970. */
   readonly wallTime: number;
-  /** Set while the schedule is due at `wall` instead of at a date. `due` is NEVER then, and a `wall` of 0 means never. */
+  /** Set if the schedule is due at `wallTime` (0: never) instead of on the timeline. `due` is then `NEVER`. */
   readonly wallPlan?: Pick<PlannedCron, 'last' | 'problem'> | undefined;
 }
 
-/** A cron schedule that has a plan, without its body. */
+/** A cron schedule whose next run has been computed, without its message body. */
 export interface PlannedCron extends UnplannedSchedule {
-  /** The next run, ms since 1970; 0 if there is none. */
+  /** Time of the next run in ms since 1970, or 0 if there is none. */
   readonly next: number;
   /** Why the leader could not compute the next run, or why the times may not be the intended ones; otherwise ''. */
   readonly problem: string;
-  /** True if the plan is from a `plan` entry, which does not keep `last`. */
+  /** True if the next run comes from a `plan` entry of release 0.2.0, which does not preserve `last`. */
   readonly isByDate: boolean;
 }
 
@@ -72,7 +69,7 @@ const NAME_FIELD = text(LIMITS.name_length_max);
 const PROBLEM_FIELD = text(LIMITS.message_length_max);
 const COMMON_FIELDS = [bytes(LIMITS.body_bytes_max), u32, NAME_FIELD, NAME_FIELD, u53, flag, u53, u53, u53] as const;
 const SCHEDULE_FIELDS = tuple(...COMMON_FIELDS);
-/** Written only after the rules switch. */
+/** The row format with a wall-clock plan. Written only under `RULES_V4`. */
 const WALL_SCHEDULE_FIELDS = tuple(...COMMON_FIELDS, tuple(u53, PROBLEM_FIELD));
 const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, Schedule> = {
   since: 4,
@@ -109,7 +106,7 @@ const DUE_ROW: PagedRowCodec<ScheduleDueKey, number> = {
   bytesOf: ([, queue, name]) => queue.length + name.length,
 };
 const UNPLANNED_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53);
-/** What the leader needs to plan a schedule without reading its body. */
+/** The fields that the leader needs to compute a schedule's next run without reading its message body. */
 const UNPLANNED_ROW: PagedRowCodec<ScheduleKey, UnplannedSchedule> = {
   bytesOf: ([queue, name], { cron }) => 120 + queue.length + name.length + cron.length,
   pack: ({ made, cron, timezone, last }) => [made, cron, timezone, last],
@@ -140,24 +137,21 @@ const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
 interface DueSchedule {
   readonly queue: string;
   readonly name: string;
-  /** Time since the run was due, ms. */
   readonly overdue_ms: number;
 }
 
 export class Schedules {
-  /** Plan entries that this process has applied. No part of the state: the planner waits for it to change. */
+  /** Number of plan entries that this process has applied. Not replicated: the planner waits for it to change. */
   plansApplied = 0;
-  /** The number of those `wallPlan` entries that stopped at PLANNED_BYTES_MAX. */
+  /** Number of applied `wallPlan` entries that stopped early at `PLANNED_BYTES_MAX`. */
   plansTruncated = 0;
-  /** By queue and name. */
   readonly #table: SortedIndex<ScheduleKey, Schedule>;
-  /** Derived: (due, queue, name) of the schedules that are due at a date. */
+  /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
   readonly #byDue: PagedIndex<ScheduleDueKey, number>;
-  /** Derived: the schedules that need a plan, by queue and name. */
   readonly #unplannedIndex: PagedIndex<ScheduleKey, UnplannedSchedule>;
-  /** Derived: the cron schedules that have a plan, by the wall time at which they are due, or NEVER. */
+  /** Derived index of the planned cron schedules, by the wall-clock time of their next run, or `NEVER`. */
   readonly #byWallTime: PagedIndex<ScheduleDueKey, PlannedCron>;
-  /** Derived: the number of schedules of each queue, so that listing queues reads no bodies. */
+  /** Derived count of schedules per queue, so that listing queues reads no message bodies. */
   readonly #countsByQueue: SortedIndex<string, number>;
   readonly #schedules_max: number;
 
@@ -176,7 +170,7 @@ export class Schedules {
     this.#schedules_max = schedules_max;
   }
 
-  /** Creates or changes a schedule. If its times stay the same, it remains due when it was. */
+  /** Creates or updates a schedule. If its timing is unchanged, its next run stays the same. */
   set(queue: string, argument: ArgumentOf<'queue.schedule'>, { index, date }: Position): Outcome | undefined {
     const [name, body, priority, cron, timezone, every_ms, skipsMissed] = argument;
     if ((cron === '') === (every_ms === 0))
@@ -204,7 +198,7 @@ export class Schedules {
     return undefined;
   }
 
-  /** Removes a schedule; false when there is none. */
+  /** Returns false if the schedule does not exist. */
   remove(queue: string, name: string): boolean {
     const previous = this.#table.get([queue, name]);
     if (previous === undefined) return false;
@@ -221,7 +215,6 @@ export class Schedules {
     return this.#byWallTime.size > 0;
   }
 
-  /** The schedule if it needs a plan. */
   findUnplanned(queue: string, name: string): UnplannedSchedule | undefined {
     return this.#unplannedIndex.get([queue, name]);
   }
@@ -230,12 +223,11 @@ export class Schedules {
     return this.#table.get([queue, name]);
   }
 
-  /** The queues that have a schedule, by name. */
   *queueNames(): IterableIterator<string> {
     for (const [queue] of this.#countsByQueue.scan()) yield queue;
   }
 
-  /** The schedules of a queue whose names come behind `after`, with the time until each is due, ms; null when that is unknown or never. */
+  /** Yields a queue's schedules after the name `after`, with the ms until each runs (null: unknown or never). */
   *listForQueue(
     queue: string,
     after: string,
@@ -247,18 +239,18 @@ export class Schedules {
     }
   }
 
-  /** The schedules whose next time the leader has to compute, by queue and name. The iterator must not outlive the turn. */
+  /** Yields the schedules whose next run the leader must compute. Valid only in the current loop iteration. */
   *unplanned(from?: ScheduleKey): IterableIterator<UnplannedSchedule> {
     if (!this.hasUnplanned) return;
     for (const [, schedule] of this.#unplannedIndex.scan(from)) yield schedule;
   }
 
-  /** The cron schedules that have a plan, from that key on. The iterator must not outlive the turn. */
+  /** Yields the planned cron schedules, starting at the key `from`. Valid only in the current loop iteration. */
   *planned(from?: ScheduleDueKey): IterableIterator<[ScheduleDueKey, PlannedCron]> {
     if (this.hasPlanned) yield* this.#byWallTime.scan(from);
   }
 
-  /** Applies an entry with the next times that the leader has computed. Returns false for any other entry. */
+  /** Applies a log entry with the next runs that the leader has computed. Returns false for any other entry. */
   housekeep(entry: InternalEntry, at: Instant): boolean {
     if (entry.kind === 'plan') this.#applyTimelinePlans(entry.wall, entry.plans, at);
     else if (entry.kind === 'wallPlan' && at.rules >= RULES_V4) this.#applyWallPlans(entry.plans);
@@ -267,14 +259,14 @@ export class Schedules {
     return true;
   }
 
-  /** `wall`: the leader's clock when it computed the plans. */
+  /** `leaderWallTime` is the leader's wall clock at the moment when it computed the plans. */
   #applyTimelinePlans(leaderWallTime: number, plans: readonly PlannedRun[], { date, rules }: Instant): void {
     let bytes = 0;
     for (const [queue, name, made, next] of plans) {
       if (bytes >= PLANNED_BYTES_MAX && rules >= RULES_V4) return;
       const schedule = this.#table.get([queue, name]);
       bytes += schedule?.body.length ?? 0;
-      // The schedule was changed meanwhile, or this plan was proposed twice.
+      // Skip the plan if the schedule changed after it was computed, or if it was proposed twice.
       if (schedule === undefined || schedule.changedAtIndex !== made || schedule.due !== UNPLANNED) continue;
       const due = next === 0 ? NEVER : addClamped(date, Math.max(1, next - leaderWallTime));
       this.#put(queue, name, schedule, { ...schedule, due, wallTime: next });
@@ -290,7 +282,7 @@ export class Schedules {
       }
       const schedule = this.#table.get([queue, name]);
       bytes += schedule?.body.length ?? 0;
-      // The schedule was changed or has run since the leader computed this plan.
+      // Skip the plan if the schedule has changed or run since the leader computed it.
       if (
         schedule === undefined ||
         schedule.cron === '' ||
@@ -298,16 +290,16 @@ export class Schedules {
         lastRunOf(schedule) !== last
       )
         continue;
-      // A plan at or before the last run means that the clocks were wrong then, so that run no longer counts.
+      // A next run at or before the last run means that the clocks were wrong then, so the last run is disregarded.
       const wallPlan = { last: next !== 0 && next <= last ? 0 : last, problem };
       this.#put(queue, name, schedule, { ...schedule, due: NEVER, wallTime: next, wallPlan });
     }
   }
 
-  /** Advances the schedules that are due, and yields those that produce a message: all but missed ones that skip. */
+  /** Advances all due schedules and yields them, except those that skip a missed run. */
   *takeDue(at: Instant): IterableIterator<{ readonly queue: string; readonly schedule: Schedule }> {
     let [runCount, bytes] = [0, 0];
-    // An interval that catches up is due again at once.
+    // Loop, because an interval schedule that is catching up becomes due again immediately.
     for (
       let due = this.#findDue(at, RUNS_PER_ENTRY_MAX);
       due.length > 0;
@@ -324,18 +316,17 @@ export class Schedules {
       }
   }
 
-  /** The schedules that are due, most overdue first. One scan is far cheaper than a search of the state store for each. */
+  /** Returns the due schedules, most overdue first. One scan is far cheaper than a state store search for each. */
   #findDue({ date, wall = 0 }: Instant, limit: number): DueSchedule[] {
     const due = [...scanDue(this.#byDue, date, limit), ...scanDue(this.#byWallTime, wall, limit)];
     return due.sort((a, b) => b.overdue_ms - a.overdue_ms);
   }
 
-  /** The earliest date at which a schedule is due, or Infinity. */
+  /** The earliest time on the Raft group's timeline at which a schedule is due, or Infinity. */
   deadline(): number {
     return earliestDueIn(this.#byDue);
   }
 
-  /** The earliest wall time at which a schedule is due, or Infinity. */
   wallDeadline(): number {
     return earliestDueIn(this.#byWallTime);
   }
@@ -346,7 +337,7 @@ export class Schedules {
     this.#table.put([queue, name], schedule);
   }
 
-  /** The schedule must be in no index. */
+  /** The schedule must not be in any index yet. */
   #addToIndexes(queue: string, name: string, schedule: Schedule): void {
     const { due, changedAtIndex, cron, timezone, wallTime, wallPlan } = schedule;
     const last = lastRunOf(schedule);
@@ -388,7 +379,6 @@ export class Schedules {
   }
 }
 
-/** The schedule after a run that was due `late` ms ago. */
 function advanceSchedule(
   schedule: Schedule,
   overdue_ms: number,
@@ -400,13 +390,13 @@ function advanceSchedule(
     const catchesUp = rules >= RULES_V4 && overdue_ms <= CATCH_UP_MS && every_ms >= CATCH_UP_INTERVAL_MS_MIN;
     return { ...schedule, due: addClamped(date, every_ms - (catchesUp ? overdue_ms : overdue_ms % every_ms)) };
   }
-  // The leader plans the first time after `last`, or after the present if `last` is 0.
+  // The leader plans the first run after `last`, or after the current time if `last` is 0.
   const isCoalesced = rules >= RULES_V4 && overdue_ms > CATCH_UP_MS;
   const last = !isCoalesced ? schedule.wallTime : isSkipped ? 0 : Math.min(wall, NEVER);
   return { ...schedule, due: UNPLANNED, wallTime: last, wallPlan: undefined };
 }
 
-/** The wall time up to which the runs of a cron schedule have been produced; 0 if that is not known. */
+/** The wall-clock time up to which a cron schedule's runs have been produced, or 0 if unknown. */
 function lastRunOf({ due, wallTime, wallPlan }: Schedule): number {
   return due === UNPLANNED ? wallTime : (wallPlan?.last ?? 0);
 }

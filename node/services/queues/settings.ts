@@ -1,6 +1,6 @@
 /**
  * Stores the settings of a shard's queues, and changes them atomically. A queue with default settings has no row. The
- * rate limiter and the job events store their own setting, because releases put it in one row with their state.
+ * rate limiter and the job events each store their own setting, because the released row formats keep it there.
  */
 import { either, flag, tuple, u32 } from '../../../protocol/fields.js';
 import {
@@ -24,7 +24,7 @@ import type { RateLimiter } from './rates.js';
 
 type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
 
-/** The positional settings, and then any others that differ from their defaults, in name order. */
+/** The positional settings, followed by any other settings that differ from their defaults, in name order. */
 const SETTINGS_FIELDS = either(POSITIONAL_SETTINGS, tuple(u32, u32, u32, u32, flag, NAMED_SETTINGS));
 const SETTINGS_ROW: RowCodec<unknown, RowSettings> = {
   since: 3,
@@ -42,7 +42,7 @@ const SETTINGS_ROW: RowCodec<unknown, RowSettings> = {
   },
 };
 
-/** The parts of a shard that a change of settings affects. */
+/** The components of a shard that a change of queue settings affects. */
 interface SettingsDependents {
   readonly events: JobEvents;
   readonly rates: RateLimiter;
@@ -60,24 +60,23 @@ export class QueueSettingsStore {
     this.#dependents = dependents;
   }
 
-  /** The settings in the queue's row. Allocates nothing. */
+  /** Returns the queue's settings, except for `keep_ms` and `rate`. Does not allocate. */
   get(queue: string): RowSettings {
     return this.#table.size === 0 ? QUEUE_DEFAULTS : (this.#table.get(queue) ?? QUEUE_DEFAULTS);
   }
 
-  /** `[[name, value]...]` of the settings that all replicas know. The response to a command is stored in a row. */
+  /** Returns [name, value] pairs of only the settings that all replicas know, because responses are replicated. */
   list(queue: string, { rules }: Instant): unknown[] {
     const { events, rates } = this.#dependents;
     const values = { ...this.get(queue), keep_ms: events.retentionOf(queue), rate: rates.rateOf(queue) };
     return SETTING_ENTRIES.filter(([, { since }]) => since <= rules).map(([name]) => [name, values[name]]);
   }
 
-  /** The queues that have a row, in name order. */
   *configuredQueues(): IterableIterator<string> {
     for (const [queue] of this.#table.scan()) yield queue;
   }
 
-  /** Applies all of `change`, or returns an error and changes nothing. */
+  /** Applies all of `change`, or returns an error response and changes nothing. */
   update(queue: string, change: QueueSettingsChange, at: Instant): Outcome | undefined {
     const { events, rates } = this.#dependents;
     const { keep_ms, rate, ...rowChanges } = change;
@@ -110,7 +109,7 @@ function nonDefaultEntries(settings: RowSettings): [string, unknown][] {
   return Object.entries(settings).filter(([name, value]) => value !== QUEUE_DEFAULTS[name as QueueSettingName]);
 }
 
-/** Nodes check requests before they propose them, but a committed entry can come from a release that did not. */
+/** Nodes validate requests before proposing them, but a committed entry can come from a release that did not. */
 function checkBounds(change: QueueSettingsChange): Outcome | undefined {
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = change[name];

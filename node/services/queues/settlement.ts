@@ -14,25 +14,25 @@ import type { FailureDetails } from './ends.js';
 import { dueTimeAfter, type MessageLifecycle } from './stock.js';
 
 export interface ReceiptStatus {
-  /** One of ACKED. */
+  /** A value of `ACK_STATUS`. */
   readonly code: number;
   /** The number of the message's last delivery, or the receipt's number if the message is gone. */
   readonly delivery: number;
-  /** The message's location. Absent if the message is gone, or if the receipt is stale or unknown. */
+  /** Absent if the message no longer exists, or if the receipt is stale or unknown. */
   readonly location?: MessageLocation;
 }
 
 const BACKOFF_MIN_MS = 1000;
 const BACKOFF_MAX_MS = 300_000;
 
-/** The reasons of dead letters for which no worker has reported one. */
+/** The failure reasons that a dead letter gets if its worker did not report one. */
 const DEFAULT_REASONS: Readonly<Record<FailureCause, FailureDetails>> = {
   nack: { reason: '', stack: '' },
   timeout: { reason: 'the visibility timeout expired before the worker acknowledged the message', stack: '' },
   lost: { reason: "the worker's session ended while this was its only message in flight", stack: '' },
 };
 
-/** The wording of release 0.2.0. Reasons are replicated state, so they may change only with the rules. */
+/** The wording of release 0.2.0. Failure reasons are replicated state, so they can change only at a rules switch. */
 const DEFAULT_REASONS_V3: typeof DEFAULT_REASONS = {
   nack: DEFAULT_REASONS.nack,
   timeout: { reason: 'its worker did not say in time what became of it', stack: '' },
@@ -52,7 +52,6 @@ export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: num
   return { code: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, location };
 }
 
-/** `value`: the job's result. */
 export function completeJob(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -68,7 +67,7 @@ export function completeJob(
   lifecycle.counts.acknowledged++;
 }
 
-/** Retries the message after `delay_ms` (null: exponential backoff), or makes it a dead letter with the reason `end`. */
+/** Retries the message after `delay_ms` (null: exponential backoff), or moves it to the dead-letter queue. */
 export function failJob(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -98,8 +97,8 @@ export function failJob(
 }
 
 /**
- * Handles a message whose worker's session has ended. If it was the worker's only message (`alone`), that counts as a
- * failure, so that a poison message becomes a dead letter. One of several, or one that never arrived, is not blamed.
+ * Handles a message whose worker's session has ended. This counts as a failure only if the message had arrived and was
+ * the worker's only one in flight (`wasAlone`), so that only poison messages become dead letters.
  */
 export function recoverJob(
   lifecycle: MessageLifecycle,
@@ -145,7 +144,7 @@ export function releaseJob(
   );
 }
 
-/** Makes a message a dead letter without a retry. */
+/** Moves a message to the dead-letter queue without retrying it. */
 export function rejectJob(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -202,7 +201,7 @@ function produceRecurrence(
   );
 }
 
-/** A message that a worker has received in time no longer expires. */
+/** Clears the expiry flag, because a message that a worker has received in time no longer expires. */
 function withoutExpiry(bits: number): number {
   return withExpiryFlag(bits, false);
 }
@@ -213,12 +212,12 @@ export function backoffDelay(queue: string, id: number, failures: number): numbe
   return Math.ceil(ceiling_ms * (1 - jitter(queue, id, failures) / 2));
 }
 
-/** A pseudo-random delay of 1 to 1,000 ms. */
+/** Returns a deterministic pseudo-random delay of 1 to 1,000 ms. */
 export function jitterDelay(queue: string, id: number, delivery: number): number {
   return 1 + Math.floor(BACKOFF_MIN_MS * jitter(queue, id, delivery));
 }
 
-/** A number from 0 to below 1. It is a hash of the arguments, so that all replicas agree. */
+/** Returns a number in [0, 1). It is a hash of the arguments, so that all replicas compute the same value. */
 function jitter(queue: string, id: number, attempt: number): number {
   let hash = Math.imul(id ^ counterOf(queue), 0x9e3779b1) ^ Math.imul(attempt, 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d);

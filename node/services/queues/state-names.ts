@@ -3,7 +3,7 @@ import type { BasicState, MessageState } from '../../../protocol/services/queues
 import type { MessageLocation } from '../messages/backlog.js';
 import { BLOCKED, STATES, stateOf } from '../messages/states.js';
 
-/** The bit mask of the stored states that each name covers. */
+/** For each state name that clients see, the bit mask of the stored states that it covers. */
 export const STATE_MASKS = {
   ready: 1 << STATES.ready,
   delayed: 1 << STATES.delayed,
@@ -12,14 +12,14 @@ export const STATE_MASKS = {
   blocked: 1 << BLOCKED,
 } as const;
 
-/** The bit masks for the operations of release 0.2.0, in which `delayed` includes blocked messages. */
+/** The state masks for the operations of release 0.2.0, in which `delayed` includes blocked messages. */
 export const BASIC_STATE_MASKS = { ...STATE_MASKS, delayed: STATE_MASKS.delayed | STATE_MASKS.blocked } as const;
 
 export function stateNameAt({ page, slot }: MessageLocation): MessageState {
   return page.effectiveStateAt(slot) === BLOCKED ? 'blocked' : basicStateName(page.stateAt(slot));
 }
 
-/** The state name for a message's state bits. A blocked message is `delayed`. */
+/** Returns the state name for a message's state bits. A blocked message is reported as `delayed`. */
 export function basicStateName(bits: number): BasicState {
   const state = stateOf(bits);
   if (state === STATES.ready) return 'ready';

@@ -1,6 +1,6 @@
 /**
- * The stores of a shard's queues, and the state transitions of a message that must keep those stores consistent.
- * dispatch.ts, settlement.ts and maintenance.ts decide when a transition happens. queues.ts then serves the waiters.
+ * Owns the stores of a shard's queues, and performs the message state transitions that must keep them consistent.
+ * Callers decide when a transition happens, and `QueueService` then serves the waiting consumers.
  */
 import type { Instant } from '../machine.js';
 import { MessageIds } from '../message-ids.js';
@@ -34,7 +34,6 @@ import { PoisonQuarantine } from './returned.js';
 import type { QueueCapacity } from './room.js';
 import { QueueSettingsStore } from './settings.js';
 
-/** A new message, with its producer's options. */
 export interface NewMessage {
   readonly body: Buffer;
   readonly delay_ms: number;
@@ -43,7 +42,6 @@ export interface NewMessage {
   readonly expire_ms: number;
   /** The interval of a recurring message. 0: the message does not recur. */
   readonly every_ms: number;
-  /** The message group. Default: none. */
   readonly group?: string;
 }
 
@@ -52,13 +50,10 @@ export class MessageLifecycle {
   readonly capacity: QueueCapacity;
   readonly counts: QueueCounts;
   readonly settings: QueueSettingsStore;
-  /** The deduplication IDs of recurring messages, and of all messages until the Raft group has a wall-clock time. */
+  /** The deduplication IDs of recurring messages, and of all messages until the shard has wall-clock time. */
   readonly recurringDedupIds: RecurringDedupIds;
-  /** The deduplication IDs that are not in `produced`. */
   readonly dedupWindow: DedupWindow;
-  /** Messages that were in flight when their worker's session ended. */
   readonly quarantine: PoisonQuarantine;
-  /** The failure reasons of dead letters. */
   readonly deadLetterReasons: DeadLetterReasons;
   readonly events: JobEvents;
   readonly rates: RateLimiter;
@@ -96,7 +91,6 @@ export class MessageLifecycle {
     else this.dedupWindow.updateExpiry(queue);
   }
 
-  /** Counts the messages of a queue whose states are in the bit mask `states`. */
   countInStates(queue: string, stateMask: number): number {
     return this.messages.find(queue)?.countInStates(stateMask) ?? 0;
   }
@@ -111,7 +105,7 @@ export class MessageLifecycle {
     return id;
   }
 
-  /** Calls `add` with the initial state that follows from the producer's options. */
+  /** Adds a message with the initial state that the producer's options imply, and returns its ID. */
   produce(queue: string, message: NewMessage, { date, rules }: Instant): number {
     const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = message;
     if (group !== '') return this.#addToGroup(queue, group, message, date);
@@ -144,14 +138,14 @@ export class MessageLifecycle {
     this.counts.latencies.startTiming(queue, location.id, this.messages.time);
   }
 
-  /** A worker has settled a delivery of a job that is gone. Returns true if that unblocks a message group. */
+  /** Call when a worker settles the delivery of a removed job. Returns true if that unblocks a message group. */
   endRemovedDelivery(queue: string, id: number, delivery: number): boolean {
     if (!this.groupHolds.has(queue, id, delivery)) return false;
     this.endGroupHold(queue, id);
     return true;
   }
 
-  /** Passes the turn that a removed job has held to the next job of its message group. */
+  /** Ends a removed job's hold on its message group, and unblocks the group's next message. */
   endGroupHold(queue: string, id: number): void {
     this.groupHolds.delete(queue, id);
     this.unblock(queue, this.groups.leave(queue, id, true));
@@ -208,7 +202,7 @@ export class MessageLifecycle {
     this.counts.expired++;
   }
 
-  /** Drops a job that was not completed. After the switch, the same job can be produced again immediately. */
+  /** Deletes a job that was not completed. Under `RULES_V4`, also frees its deduplication ID for immediate reuse. */
   cancel(queue: string, location: MessageLocation, { rules }: Instant): void {
     if (rules >= RULES_V4) {
       this.dedupWindow.removeForMessage(queue, location.id);
@@ -217,7 +211,7 @@ export class MessageLifecycle {
     this.deleteMessage(queue, location, rules >= RULES_V4 && this.#holdGroup(queue, location));
   }
 
-  /** If the job is in flight and has a message group, lets its delivery keep the group's turn and returns true. */
+  /** If the job is in flight and has a message group, keeps the group blocked for its delivery and returns true. */
   #holdGroup(queue: string, { id, page, slot }: MessageLocation): boolean {
     if (page.stateAt(slot) !== STATES.taken || this.groups.groupOf(queue, id) === '') return false;
     const { bits, holder, due } = page.recordAt(slot);
@@ -228,7 +222,7 @@ export class MessageLifecycle {
     });
   }
 
-  /** Deletes a message and its rows in other tables. `keepsTurn`: the message stays in its message group. */
+  /** Deletes a message and its rows in other tables. `holdsGroup`: the message keeps blocking its message group. */
   deleteMessage(queue: string, location: MessageLocation, holdsGroup = false): void {
     const { bits, holder } = location.page.recordAt(location.slot);
     if (stateOf(bits) === STATES.dead) this.deadLetterReasons.remove(queue, location.id);
@@ -239,7 +233,7 @@ export class MessageLifecycle {
     this.unblock(queue, unblockedId);
   }
 
-  /** Deletes the delivery state of a message. Returns the message of its message group that is next, if any. */
+  /** Deletes a message's delivery state. Returns the ID of the next message in its message group, if any. */
   clearDeliveryState(queue: string, id: number, holdsGroup = false): number | undefined {
     this.quarantine.remove(queue, id);
     this.deliveryNumbers.remove(queue, id);
@@ -247,12 +241,12 @@ export class MessageLifecycle {
   }
 }
 
-/** The date at which a delay ends. After the switch it stays below ITS_TURN, so that the message is not blocked. */
+/** The wall-clock time at which a delay ends. `RULES_V4` keeps it below the value that marks a blocked message. */
 export function dueTimeAfter({ date, rules }: Pick<Instant, 'date' | 'rules'>, ms: number): number {
   return Math.min(date + ms, rules >= RULES_V4 ? BLOCKED_DUE_TIME - 1 : BLOCKED_DUE_TIME);
 }
 
-/** Saturates, because times are stored and sent as safe integers. */
+/** Saturates because times are stored and sent as safe integers. */
 function saturatingAdd(time: number, ms: number): number {
   return Math.min(time + ms, Number.MAX_SAFE_INTEGER);
 }

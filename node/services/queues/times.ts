@@ -1,22 +1,22 @@
-/** For metrics only: how long messages wait, and how long workers take for them, in cluster time, since this process began. */
+/** Measures how long messages wait and how long workers process them, in cluster time. Used only for metrics. */
 import { Histogram } from '../../../protocol/histogram.js';
 
-/** Messages that are timed at once, a power of two. When there are more, these are a sample of all. */
+/** Number of messages that are timed concurrently, a power of two. With more messages, the metrics are a sample. */
 const SAMPLE_SLOTS = 8192;
-/** A message that has been timed for longer makes room for another one, ms: its end may have been missed, when the replica moved away. */
+/** A measurement this old can be replaced, because its end may have been missed while the replica was elsewhere. */
 const SAMPLE_AGE_MS_MAX = 86_400_000;
 
 export class MessageLatencies {
-  /** Time from when a message was ready until a worker was given it. */
+  /** Time from when a message became ready until its delivery. */
   readonly waiting = new Histogram(1000);
-  /** Time from then until the worker acknowledged it. */
+  /** Time from a message's delivery until its acknowledgement. */
   readonly processing = new Histogram(1000);
-  /** By the lowest bits of the id: a message, and when its present state began. */
+  /** Parallel arrays, indexed by the low bits of the message ID: the queue, ID and start time of each measurement. */
   readonly #queues: string[] = new Array(SAMPLE_SLOTS).fill('');
   readonly #ids = new Float64Array(SAMPLE_SLOTS);
   readonly #startTimes = new Float64Array(SAMPLE_SLOTS);
 
-  /** A message becomes ready, or a worker gets it. */
+  /** Starts timing a message that has become ready or was delivered. */
   startTiming(queue: string, id: number, time: number): void {
     const slot = id % SAMPLE_SLOTS;
     const isFree =
@@ -29,7 +29,7 @@ export class MessageLatencies {
     this.#startTimes[slot] = time;
   }
 
-  /** The state of a message ends. `times`, if given, gets the time that it took. */
+  /** Stops timing a message, and records the duration in `histogram` if one is passed. */
   stopTiming(queue: string, id: number, time: number, histogram?: Histogram): void {
     const slot = id % SAMPLE_SLOTS;
     if (this.#ids[slot] !== id || this.#queues[slot] !== queue) return;

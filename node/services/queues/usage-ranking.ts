@@ -2,15 +2,14 @@ import { tupleKey } from '../keys.js';
 import { createIndex, type SortedIndex } from '../table.js';
 
 /**
- * Finds the queue that uses the most of a resource; among equals, the first by name. The result depends only on the
- * current usage, so a restored replica makes the same choice. Changes are sorted in only when a result is needed.
+ * Finds the queue that uses the most of a resource, breaking ties by name. The result depends only on the current
+ * usage, so a restored replica makes the same choice. The ranking is updated lazily, when a result is needed.
  */
 export class UsageRanking {
   readonly #usageOf: (queue: string) => number;
   readonly #changedQueues = new Set<string>();
-  /** The usage under which each queue is in `#ranks`. */
   readonly #rankedUsage = new Map<string, number>();
-  /** (negated usage, queue). */
+  /** Keys are (negated usage, queue), so that the largest queue sorts first. */
   readonly #ranks: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
 
   constructor(usageOf: (queue: string) => number) {
@@ -22,7 +21,7 @@ export class UsageRanking {
     this.#changedQueues.add(queue);
   }
 
-  /** Undefined if no queue uses the resource. */
+  /** Returns undefined if no queue uses the resource. */
   largest(): string | undefined {
     for (const queue of this.#changedQueues) {
       const previous = this.#rankedUsage.get(queue) ?? 0;

@@ -1,6 +1,6 @@
 /**
- * Arguments of the commands by which messages come and go, read by hand, and results written by hand: several times faster than by the codec. Tests
- * hold them equal to it.
+ * Hand-written MessagePack decoders and encoders for the most frequent queue commands. They are several times faster
+ * than the generic codec, and tests check that both produce the same result.
  */
 import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -15,7 +15,7 @@ const { value: messages_max } = QUEUE_SERVICE.limits.messages_per_command_max;
 const scratch = createScratch();
 const reader = new MsgpackReader('the argument');
 
-/** The argument of `queue.produce`, or undefined when the body holds anything else. The messages share its memory. */
+/** Returns undefined if `body` is not a `queue.produce` argument. The decoded messages share memory with `body`. */
 export function decodeProduce(body: Buffer): ArgumentOf<'queue.produce'> | undefined {
   return reader.tryReadArray(body, 2, () => [
     readTuples(5, () => [
@@ -29,7 +29,7 @@ export function decodeProduce(body: Buffer): ArgumentOf<'queue.produce'> | undef
   ]);
 }
 
-/** The argument of `queue.batch`, or undefined if the body holds anything else. The messages share its memory. */
+/** Returns undefined if `body` is not a `queue.batch` argument. The decoded messages share memory with `body`. */
 export function decodeBatch(body: Buffer): ArgumentOf<'queue.batch'> | undefined {
   return reader.tryReadArray(body, 1, () => {
     const bodies: Buffer[] = [];
@@ -39,12 +39,12 @@ export function decodeBatch(body: Buffer): ArgumentOf<'queue.batch'> | undefined
   });
 }
 
-/** The argument of `queue.consume`, or undefined when the body holds anything else. */
+/** Returns undefined if `body` is not a `queue.consume` argument. */
 export function decodeConsume(body: Buffer): ArgumentOf<'queue.consume'> | undefined {
   return reader.tryReadArray(body, 4, () => [reader.u32(), reader.u32(), reader.u32(), reader.flag()]);
 }
 
-/** The argument of `queue.ack`, or undefined when the body holds anything else. The messages to be produced share its memory. */
+/** Returns undefined if `body` is not a `queue.ack` argument. The follow-up messages share memory with `body`. */
 export function decodeAck(body: Buffer): ArgumentOf<'queue.ack'> | undefined {
   return reader.tryReadArray(body, 2, () => [
     readTuples(2, () => [reader.u53(), reader.u32()]),
@@ -52,28 +52,24 @@ export function decodeAck(body: Buffer): ArgumentOf<'queue.ack'> | undefined {
   ]);
 }
 
-/** The MessagePack of a list of [id, duplicate]. */
 export function encodeProduceResults(list: readonly (readonly [id: number, duplicate: boolean])[]): Buffer {
   const out = new MsgpackWriter(scratch).array(list.length);
   for (const [id, duplicate] of list) out.array(2).uint(id).flag(duplicate);
   return out.copy();
 }
 
-/** The MessagePack of a list of ids. */
 export function encodeMessageIds(ids: readonly number[]): Buffer {
   const out = new MsgpackWriter(scratch).array(ids.length);
   for (const id of ids) out.uint(id);
   return out.copy();
 }
 
-/** The MessagePack of a list of [how, delivery]. */
 export function encodeAckResults(list: readonly (readonly [code: number, delivery: number])[]): Buffer {
   const out = new MsgpackWriter(scratch).array(list.length);
   for (const [code, delivery] of list) out.array(2).uint(code).uint(delivery);
   return out.copy();
 }
 
-/** A list, each item of which is one of so many fields. */
 function readTuples<T>(fieldCount: number, readTuple: () => T): T[] {
   const list: T[] = [];
   for (let remaining = reader.arrayLength(messages_max); remaining > 0; remaining--) {

@@ -1,4 +1,4 @@
-/** Semaphores: a number of permits under a name, given out in the order in which they are asked for. Every wait for them has a deadline. */
+/** The semaphore service: named sets of permits that are granted in FIFO order. Every wait has a deadline. */
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u32, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
@@ -33,19 +33,16 @@ import type { Tables } from '../tables.js';
 import { NULL_VALUE } from '../values.js';
 import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
 
-/** Limits that a test may turn down. */
 export type SemaphoreLimits = LimitValues<typeof SEMAPHORE_SERVICE.limits>;
 
 export const SEMAPHORE_LIMITS: SemaphoreLimits = toLimitValues(SEMAPHORE_SERVICE.limits);
 
-/** A semaphore. */
 export interface Semaphore {
   limit: number;
-  /** Permits that owners have: more than `limit` after the limit was lowered. Counted from the table of permits. */
+  /** Number of permits that are held, derived from the permits table. Can exceed `limit` after that was lowered. */
   held: number;
 }
 
-/** A command in line for permits. */
 interface PermitWaiter extends Waiter {
   readonly owner: number;
   readonly permits: number;
@@ -68,18 +65,16 @@ const WAITER_ROW: WaiterCodec<PermitWaiter> = {
   },
 };
 
-/** Holders that a refusal names: their names may be long, and have to fit the text of an error. */
+/** Maximum holders named in an error message. Client names can be long, and the message has a length limit. */
 const HOLDERS_IN_MESSAGE_MAX = 2;
 
-/** The semaphores of a cluster. */
 export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
   readonly declaration = SEMAPHORE_SERVICE;
-  /** Notifies a holder whose permits were taken because its user has lost the permission. */
+  /** Notifies a holder that its permits were revoked because its user lost the permission. */
   onPermitsRevoked: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
   readonly #semaphores: Table<string, Semaphore>;
-  /** Permits of owners. */
   readonly #permits: Table<PermitKey, number>;
-  /** Told from that: the same by name. */
+  /** Derived index: the `permits` table, keyed by semaphore name first. */
   readonly #holders: SortedIndex<HolderKey, number> = createIndex(HOLDER_KEY.compare);
   readonly #waiters: WaitQueues<PermitWaiter>;
   readonly #clientOf: ClientNameLookup;
@@ -91,7 +86,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     'sem.find': ([name]) => this.#find(name),
   };
 
-  /** `clientOf`: the names of sessions, for people. */
+  /** `clientOf` returns the client name of a session, for error messages and listings. */
   constructor(tables: Tables, clientOf: ClientNameLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
     this.#semaphores = openSemaphores(tables);
     this.#permits = openPermits(tables);
@@ -119,7 +114,6 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     return result(encode([semaphore.limit, free(semaphore), holders.rows, this.#waiters.lengthOf(name)]));
   }
 
-  /** The number of permits that an owner of `session` holds. */
   permitsOf(session: number, owner: number, name: string): number {
     return this.#permits.get([session, owner, name]) ?? 0;
   }
@@ -197,7 +191,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     const { semaphores_max } = this.#limits;
     if (this.#semaphores.get(name) === undefined && limit > 0 && this.#semaphores.size >= semaphores_max)
       return rejection('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
-    // Put first, because the table allows changes of a row only after that.
+    // Call `put` first, because the table allows a row to be modified only after that.
     this.#semaphores.put(name, semaphore);
     semaphore.limit = limit;
     this.#rejectWaitersOverLimit(name, limit, effects);
@@ -228,7 +222,6 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     return PENDING;
   }
 
-  /** Why so many permits are not to be had now. */
   #describeShortage(name: string, permits: number, semaphore: Semaphore | undefined): string {
     const available = free(semaphore);
     const summary = `semaphore ${name} has ${available} of ${semaphore?.limit ?? 0} permits free`;
@@ -261,7 +254,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     return this.#permitsResponse(heldPermits - permits, semaphore);
   }
 
-  /** Gives free permits to waiting commands in order: none passes one that asks for more. Removes the semaphore when its limit is 0 and all permits are back. */
+  /** Grants permits in strict FIFO order. Deletes the semaphore if its limit is 0 and no permits are held. */
   #serveWaiters(name: string, effects: Effects): void {
     const semaphore = this.#semaphores.get(name);
     if (semaphore === undefined) return;
@@ -279,7 +272,6 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), semaphore);
   }
 
-  /** Refuses waiting commands that ask for more permits than there are now. */
   #rejectWaitersOverLimit(name: string, limit: number, effects: Effects): void {
     for (const waiter of this.#waiters.waitersFor(name)) {
       if (waiter.permits <= limit) continue;
@@ -288,7 +280,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     }
   }
 
-  /** Gives permits, or takes them when `permits` is negative; returns how many the owner has now. */
+  /** Adds `delta`, which can be negative, to the owner's permits. Returns the owner's new number of permits. */
   #adjustPermits(name: string, session: number, owner: number, delta: number): number {
     const semaphore = this.#semaphores.get(name);
     if (semaphore !== undefined) semaphore.held += delta;
@@ -322,17 +314,14 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
   }
 }
 
-/** Semaphores by name. */
 export function openSemaphores(tables: Tables): Table<string, Semaphore> {
   return tables.open('semaphores', stringKey, SEMAPHORE_ROW);
 }
 
-/** Permits of owners by session, owner and semaphore. */
 export function openPermits(tables: Tables): Table<PermitKey, number> {
   return tables.open('semaphores.permits', tupleKey('number', 'number', 'string'), numberRow);
 }
 
-/** The commands in line for permits. */
 export function openPermitWaiters(tables: Tables): WaitQueues<PermitWaiter> {
   return new WaitQueues(tables, 'semaphores.lines', WAITER_ROW);
 }

@@ -1,8 +1,8 @@
-/** Whether rights allow what is needed: by names, and never by what a request says of itself. */
+/** Checks permissions by the names of the resources that a request uses, never by what the request claims. */
 import type { AccessRequirement, Permission } from '../../../protocol/rights.js';
 import { matchesGlob } from '../glob.js';
 
-/** The first need that is not met; undefined when all are. `owns`: the session is the user's. */
+/** Returns the first required permission that the user lacks, or undefined if the user has all of them. */
 export function findMissingPermission(
   permissions: readonly Permission[],
   requirements: readonly AccessRequirement[],
@@ -26,6 +26,6 @@ function isSatisfiedBy(
   if (kind === 'all') return true;
   if (requirement.kind === 'all' || kind !== requirement.kind) return false;
   if (requirement.name === null) return true;
-  // Matching a pattern as if it were a name would let `a?` cover `a*`.
+  // Compare patterns literally, because matching a pattern as if it were a name would let `a?` cover `a*`.
   return requirement.isPattern ? names === requirement.name || names === '*' : matchesGlob(requirement.name, names);
 }

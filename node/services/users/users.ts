@@ -1,4 +1,4 @@
-/** The users of the cluster, kept by `c`, of which every node has a replica: so each knows them without asking. */
+/** The user service of the coordination group. Every node has a replica, so it can authenticate users locally. */
 import { timingSafeEqual } from 'node:crypto';
 import { encode } from '../../../protocol/codec.js';
 import { bytes, type Field, list, tuple, u53 } from '../../../protocol/fields.js';
@@ -35,28 +35,27 @@ import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
-/** A user. Another object after each change. */
+/** Immutable: every change to a user creates a new object. */
 export interface User {
   readonly rights: readonly Permission[];
-  /** SHA-256 of each, the newest first. */
+  /** The SHA-256 hashes of the user's secrets, newest first. */
   readonly secretHashes: readonly Buffer[];
   /** The ID of the certificate authority of each secret, in the order of `secrets`; null or missing if unknown. */
   readonly authorities?: readonly (Buffer | null)[];
-  /** Cluster time at which it is gone, or 0: never. */
+  /** Cluster time at which the user expires, in ms. 0: never. */
   readonly expiresAt: number;
 }
 
-/** A user was created, changed or removed. */
+/** Reports that a user was created, changed or removed. */
 export interface UserChange {
   readonly user: string;
   /** Null if the user has kept every permission. */
   readonly revocation: Revocation | null;
 }
 
-/** Called while an entry is applied, so it must only record the change. */
+/** Called while a log entry is being applied, so it must only record the change. */
 export type OnUserChange = (change: UserChange) => void;
 
-/** Limits that a test may turn down. */
 export type UserLimits = LimitValues<typeof USER_SERVICE.limits>;
 
 /** Release 0.2.0 stored `time + ttl_ms` even if the sum exceeded 2^53 - 1. */
@@ -71,7 +70,7 @@ const USER_FIELDS = tuple(
 );
 const USER_ROW: RowCodec<string, User> = {
   since: 4,
-  // Only `user.secret` records an authority, so the fourth item (rows version 5) never appears before the switch.
+  // Only `user.secret` records a CA, so the fourth item (rows version 5) never appears before `RULES_V4`.
   pack: ({ rights, secretHashes, expiresAt, authorities }) => [
     packPermissions(rights),
     secretHashes,
@@ -91,7 +90,7 @@ const USER_ROW: RowCodec<string, User> = {
   },
 };
 
-/** Compared where there is no such user, so that this takes no less time. */
+/** A dummy hash to compare against, so that authentication takes the same time for an unknown user. */
 const DUMMY_HASH = Buffer.alloc(SECRET_HASH_BYTES);
 
 export class UserService implements Service<typeof USER_SERVICE> {
@@ -100,7 +99,6 @@ export class UserService implements Service<typeof USER_SERVICE> {
   readonly #limits: UserLimits;
   readonly #sessions: SessionService;
   readonly #onChange: OnUserChange;
-  /** Told from the rows: when the first of them ends. */
   #nextExpiry = Number.POSITIVE_INFINITY;
   readonly handlers: Handlers<typeof USER_SERVICE> = {
     'user.set': (argument, _command, at) => this.#set(argument, at),
@@ -144,7 +142,7 @@ export class UserService implements Service<typeof USER_SERVICE> {
     return this.#table.scan();
   }
 
-  /** Whether the secret with that hash is one of the user's. Takes as long for a name that there is not. */
+  /** True if `hash` matches one of the user's secrets. Takes the same time if the user does not exist. */
   verifySecret(name: string, hash: Buffer): boolean {
     const [first = DUMMY_HASH, second = DUMMY_HASH] = this.#table.get(name)?.secretHashes ?? [];
     const matchesFirst = timingSafeEqual(first, hash);
@@ -267,7 +265,7 @@ interface StoredSecret {
   readonly authority: Buffer | null;
 }
 
-/** Copies, because decoded bytes share the memory of a whole frame. */
+/** Copies the buffers, because decoded bytes would keep the memory of a whole frame alive. */
 function copySecret(hash: Buffer, authority: Buffer | null): StoredSecret {
   return { hash: Buffer.from(hash), authority: authority && Buffer.from(authority) };
 }

@@ -1,58 +1,57 @@
-/** The settings of the controller of a cache, and the actions that it wants its host to do. */
+/** The settings of a cache controller, and the actions (I/O) that the controller requests from its host. */
 import type { LineState } from '../../services/cache.js';
 import type { LineRecord } from './line.js';
 
 export interface ControllerSettings {
   readonly lines_max: number;
-  /** Bytes of keys and values, roughly. */
+  /** Approximate limit on the total size of keys and values. */
   readonly bytes_max: number;
   readonly policy: EvictionPolicyName;
-  /** The cache may own lines. false: it only reads. */
+  /** False for a read-only cache, which holds only shared copies of keys. */
   readonly canOwn: boolean;
-  /** How long a row may be older than the record of the backup, ms. */
+  /** Maximum time that a write stays only in this cache and its backup replica before a flush to the shard. */
   readonly flush_ms: number;
 }
 
-/** Which line has to make room: the one used longest ago, or the one that SIEVE chooses. */
 export type EvictionPolicyName = 'lru' | 'sieve';
 
-/** What a line is asked for: a copy; the line alone if nobody else has it, else a copy; the line alone. */
+/** `S`: a shared copy. `E`: ownership if no other cache has the key, otherwise a shared copy. `X`: ownership. */
 export type TakeMode = 'S' | 'E' | 'X';
 
-/** An action for the host. `R`: the type of its requests, which come back with their results. */
+/** Work that a cache controller passes to its host. `R` is the host's request type, returned with each result. */
 export type CacheAction<R> =
   | { readonly kind: 'take'; readonly key: string; readonly mode: TakeMode; readonly backup: number }
   | GiveAction
   | { readonly kind: 'record'; readonly key: string; readonly backup: number; readonly record: LineRecord }
   | { readonly kind: 'tell'; readonly request: R; readonly record: LineRecord; readonly state: LineState }
-  /** The condition of a write does not hold, as `record` shows. */
+  /** A conditional write failed. `record` is the key's current value and version. */
   | { readonly kind: 'refuse'; readonly request: R; readonly record: LineRecord }
-  /** The session has ended. definite: the request was not done. */
+  /** Fails a request because the cache's session has ended. If `definite` is true, the request had no effect. */
   | { readonly kind: 'drop'; readonly request: R; readonly definite: boolean }
-  /** Clients that have read this key from this cache have to read it again. */
+  /** Clients that read this key from this cache must read it again. */
   | { readonly kind: 'invalidated'; readonly key: string };
 
-/** Hands a line back. `keep`: nothing is kept (I), a copy (S), or the line itself (E), and then only the newest record is told. */
+/** Relinquishes or flushes a cache line. `keep` is the resulting state: I (none), S (copy) or E (flush only). */
 export interface GiveAction {
   readonly kind: 'give';
   readonly key: string;
   readonly grant: number;
   readonly keep: 'I' | 'S' | 'E';
-  /** With E: the session of the cache that the row is to name as backup. */
+  /** If `keep` is E: the session of the cache that the shard must record as the key's backup replica. */
   readonly backup: number;
-  /** null: the row has the newest record. */
+  /** The value to write back, or null if the shard already has the newest version. */
   readonly record: LineRecord | null;
 }
 
-/** A line as the shard grants it. */
+/** A shard's response to a cache's request for a key (`line.take`). */
 export interface LineGrant {
-  /** Names the grant. 0: there are too many copies already. Requests that wait may get the value, but the line is not held. */
+  /** The grant ID. 0 if the key has too many copies: waiting reads can use the value, but it is not cached. */
   readonly grant: number;
   readonly state: 'S' | 'E';
   readonly value: Buffer | null;
   readonly version: number;
-  /** Time until the value expires, ms; 0: never. */
+  /** Time until the value expires, or 0 if it never expires. */
   readonly expire_left_ms: number;
-  /** The session of the cache that the row names as backup; 0 for none. */
+  /** The session of the cache that the shard has recorded as the key's backup replica, or 0 for none. */
   readonly backup: number;
 }

@@ -1,4 +1,4 @@
-/** The caches of one client: that of the nodes, and the one that the program itself holds. */
+/** Provides a client's two caches: the remote cache on the nodes, and the near cache in the application. */
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { LocalNearCache } from './near.js';
 import { RemoteCache } from './remote.js';

@@ -1,7 +1,8 @@
 /**
- * The cache itself, without a clock, a connection or a promise: events in, actions out. For each key it holds a line, as the shard of the key has granted it,
- * and follows the table in transitions.ts. Nobody is told of a write before it is safe, in the row or with the backup that the row names. Until then reads get
- * the value before it.
+ * The cache's MESI state machine, with no clock, connection or promise: events in, actions out. It holds a cache line
+ * for each key that a shard has granted, and follows `TRANSITIONS`. A write is invisible until it is safe: stored in
+ * the shard, or in the backup replica that the shard has recorded for the key. Until then, reads get the previous
+ * value.
  */
 import { discountClockDrift } from '../../clock.js';
 import type { LineChangeCause, LineState } from '../../services/cache.js';
@@ -11,10 +12,9 @@ import { CacheLine, type CacheWrite, type LineRecord, type WriteCondition } from
 import { CacheCapacity } from './room.js';
 import { TRANSITIONS } from './transitions.js';
 
-/** Clean lines that make room are handed back together: after this time, ms, or once there are this many. */
+/** Evicted clean cache lines are relinquished in a batch, after this delay or at `GIVE_BATCH_MAX` cache lines. */
 const GIVE_DELAY_MS = 1000;
 const GIVE_BATCH_MAX = 1000;
-/** How often lines are looked through for values that have expired, ms. */
 const EXPIRY_SCAN_INTERVAL_MS = 1000;
 
 export class CacheController<R> {
@@ -24,16 +24,15 @@ export class CacheController<R> {
   #flush_ms: number;
   readonly #capacity: CacheCapacity<R>;
   #actions: CacheAction<R>[] = [];
-  /** The session surely lives, by the clock of this process. */
+  /** True while the cache's session cannot have expired, by this process's clock. */
   #hasLease = false;
-  /** The session of the cache that rows are to name as backup; 0 while there is none. */
+  /** The session of the cache that shards should record as backup replica, or 0 if there is none. */
   #backupSession = 0;
-  /** Clean lines that have made room, with their grants. The shard has yet to be told. */
+  /** Grant IDs, by key, of evicted clean cache lines that have not been relinquished to their shards yet. */
   readonly #evictedGrants = new Map<string, number>();
   #giveDue_ms = Number.POSITIVE_INFINITY;
-  /** Lines whose rows are out of date, while nothing is on its way to the row. The oldest comes first. */
+  /** Cache lines that are newer than the shard's value and have no flush in flight, oldest first. */
   readonly #dirtyLines = new Set<CacheLine<R>>();
-  /** Lines whose values expire. */
   readonly #expiringLines = new Set<CacheLine<R>>();
   #expiryScanDue_ms = Number.POSITIVE_INFINITY;
 
@@ -43,9 +42,9 @@ export class CacheController<R> {
     this.#capacity = new CacheCapacity(settings.lines_max, settings.bytes_max, settings.policy);
   }
 
-  // ---- requests
+  // ---- client requests
 
-  /** The line of `key`, if its safe value may be told at once. The caller has checked the session. */
+  /** Returns the cache line if a read can use its value immediately. The caller must have checked the lease. */
   tryHit(key: string, now_ms: number): CacheLine<R> | undefined {
     const line = this.#lines.get(key);
     if (line === undefined || line.state === 'I' || now_ms >= line.safe.until_ms || !this.#hasLease) return undefined;
@@ -54,7 +53,7 @@ export class CacheController<R> {
     return line;
   }
 
-  /** A read that was no hit. It is answered once there is a copy. The shard is asked once for all reads that come meanwhile. */
+  /** Queues a read that missed the cache. Concurrent reads of one key share a single request to the shard. */
   read(key: string, request: R, now_ms: number): void {
     this.history.counts.misses++;
     const line = this.#ensureLine(key);
@@ -62,18 +61,18 @@ export class CacheController<R> {
     this.#advance(line, now_ms);
   }
 
-  /** A write. After a recall it waits for the next grant: otherwise other caches would never get the line. */
+  /** Runs or queues a write. After a recall, writes wait for the next grant, so that other caches do not starve. */
   write(key: string, change: CacheWrite, request: R, now_ms: number): void {
     this.history.counts.writes++;
     const line = this.#ensureLine(key);
     line.writes.push({ change, request });
     if (!this.#isRecalled(line)) this.#applyWrites(line, now_ms);
     this.#advance(line, now_ms);
-    // The new value may be longer.
+    // The new value can be larger than the old one and exceed the cache's byte limit.
     this.#evictExcess(now_ms);
   }
 
-  /** Hands a line back to make room. Returns false when it is not held. */
+  /** Returns false if this cache does not hold the key. */
   evict(key: string, now_ms: number): boolean {
     const line = this.#lines.get(key);
     if (line === undefined || line.state === 'I') return false;
@@ -82,7 +81,7 @@ export class CacheController<R> {
     return true;
   }
 
-  /** Hands lines back: those whose rows are out of date, and `most` others. All are gone when `held` is 0. */
+  /** Evicts all dirty cache lines and up to `max` others. Eviction is complete when `heldCount` is 0. */
   evictAll(now_ms: number, max = Number.POSITIVE_INFINITY): void {
     for (const line of [...this.#dirtyLines]) this.#evictLine(line, now_ms);
     let remaining = max;
@@ -94,7 +93,7 @@ export class CacheController<R> {
     this.#giveAllEvicted();
   }
 
-  /** Brings the row of `key` up to date, or all rows. */
+  /** Flushes the unflushed writes of `key` to its shard, or those of all keys if `key` is undefined. */
   flush(key: string | undefined, now_ms: number): void {
     for (const line of [...this.#dirtyLines])
       if (key === undefined || line.key === key) {
@@ -103,7 +102,6 @@ export class CacheController<R> {
       }
   }
 
-  /** Greatest number of lines. */
   get lines_max(): number {
     return this.#capacity.lines_max;
   }
@@ -113,7 +111,6 @@ export class CacheController<R> {
     this.#evictExcess(now_ms);
   }
 
-  /** Which line has to make room. */
   get policy(): EvictionPolicyName {
     return this.#capacity.policy;
   }
@@ -122,13 +119,13 @@ export class CacheController<R> {
     this.#capacity.policy = name;
   }
 
-  // ---- what comes from the shard
+  // ---- events from shards
 
   onGrant(key: string, { grant, state, value, version, expire_left_ms, backup }: LineGrant, now_ms: number): void {
     const line = this.#lines.get(key);
     if (line === undefined || line.takeMode === '') return;
     if (grant === 0) {
-      // There are too many copies already: requests that wait get the value, but the line is not held.
+      // The key has too many copies already, so waiting reads get the value but it is not cached.
       line.takeMode = '';
       const record = { value, version, until_ms: now_ms };
       for (const request of line.reads.splice(0, line.readsBeforeTake))
@@ -136,7 +133,7 @@ export class CacheController<R> {
       this.#advance(line, now_ms);
       return;
     }
-    // The shard measured the remaining time at some moment between the request and now.
+    // The shard measured the value's remaining lifetime at some point between the request and now.
     line.copyUntil_ms =
       expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.takeSent_ms + discountClockDrift(expire_left_ms);
     const record = { value, version, until_ms: line.copyUntil_ms };
@@ -152,14 +149,14 @@ export class CacheController<R> {
     line.isEvicting = false;
     this.#transition(line, state, cause, now_ms);
     this.#track(line);
-    // Reads that waited when the line was asked for get this value, even if it is about to expire.
+    // Reads that were waiting when the key was requested get this value, even if it is about to expire.
     this.#serveReads(line, line.readsBeforeTake);
     this.#applyWrites(line, now_ms, line.writesBeforeTake);
     this.#advance(line, now_ms);
     this.#evictExcess(now_ms);
   }
 
-  /** The shard refuses to grant the line. Returns the requests that wait for it: the host tells them. */
+  /** Returns the requests that were waiting for the key, which the host must fail. */
   onGrantRejected(key: string): R[] {
     const line = this.#lines.get(key);
     if (line === undefined) return [];
@@ -167,7 +164,7 @@ export class CacheController<R> {
     return this.#abandonRequestsOf(line);
   }
 
-  /** The shard has not answered in time whether it grants the line. It is asked again if requests still wait. */
+  /** Requests the key from its shard again if reads or writes are still waiting for it. */
   onGrantTimeout(key: string, now_ms: number): void {
     const line = this.#lines.get(key);
     if (line === undefined) return;
@@ -175,12 +172,12 @@ export class CacheController<R> {
     this.#advance(line, now_ms);
   }
 
-  /** Forgets all requests that wait for a line; returns them. */
+  /** Removes and returns all reads and writes that are waiting for a cache line. */
   abandonRequests(): R[] {
     return [...this.#lines.values()].flatMap((line) => this.#abandonRequestsOf(line));
   }
 
-  /** Another cache wants the line: `to` S to read it, I to write it. This may come before the grant that it names, and more than once. */
+  /** Another cache wants to read (`to` is S) or write (I) the key. A recall can repeat, or precede its grant. */
   onRecall(key: string, grant: number, to: 'S' | 'I', now_ms: number): void {
     if (this.#evictedGrants.get(key) === grant) {
       this.#giveEvicted(key, grant);
@@ -191,12 +188,12 @@ export class CacheController<R> {
     if (grant < line.recalledGrant || (grant === line.recalledGrant && to === 'S')) return;
     line.recalledGrant = grant;
     line.recalledTo = to;
-    // The row's expiry can be later than the owner's, by the time that the write-back took to reach the shard.
+    // The shard's expiry can be later than the owning cache's, by the time that the write-back spent in transit.
     this.#deleteIfExpired(line, now_ms);
     this.#advance(line, now_ms);
   }
 
-  /** The row has this version now, and names this backup. */
+  /** Called when the shard has stored `version` and has recorded `backup` as the key's backup replica. */
   onFlushed(key: string, grant: number, version: number, backup: number, now_ms: number): void {
     const line = this.#lines.get(key);
     if (line === undefined || line.grant !== grant || !line.isOwned) return;
@@ -206,14 +203,14 @@ export class CacheController<R> {
     line.backup = backup;
     if (line.flushedVersion < line.newest.version) {
       this.#markDirty(line, now_ms);
-      // The new backup has not heard of writes since then.
+      // The new backup replica does not have the writes that were made since the flush was sent.
       if (isNewBackup && backup !== 0) this.#actions.push({ kind: 'record', key, backup, record: line.newest });
     } else if (line.state === 'M') this.#transition(line, 'E', 'flush', now_ms);
     this.#ackSafeWrites(line);
     this.#advance(line, now_ms);
   }
 
-  /** A backup has this version. It counts only if the row names this backup. */
+  /** A backup replica has `version`. Ignored unless it is the replica that the shard has recorded for the key. */
   onBackupAck(key: string, backup: number, version: number, now_ms: number): void {
     const line = this.#lines.get(key);
     if (line === undefined || !line.isOwned || line.backup !== backup || version > line.newest.version) return;
@@ -222,9 +219,8 @@ export class CacheController<R> {
     this.#advance(line, now_ms);
   }
 
-  // ---- the session
+  // ---- session events
 
-  /** The session surely lives. */
   onLeaseValid(now_ms: number): void {
     this.#hasLease = true;
     for (const line of [...this.#lines.values()]) {
@@ -234,15 +230,14 @@ export class CacheController<R> {
     }
   }
 
-  /** The session may have ended: nothing is read or written, and all lines stay. If the session is renewed, they were held all the time. */
+  /** Suspends reads and writes but keeps all cache lines, which are still valid if the session is then renewed. */
   onLeaseUncertain(): void {
     this.#hasLease = false;
   }
 
-  /** The session has ended, and all lines with it. */
   onSessionEnded(now_ms: number): void {
     this.#hasLease = false;
-    // Actions that are not sent yet would go out in the next session. It would get lines that this controller does not know.
+    // Unsent actions would run in the next session, which would get cache lines that this controller does not track.
     this.#actions = this.#actions.filter((action) => action.kind !== 'take' && action.kind !== 'give');
     for (const line of this.#lines.values()) {
       for (const { request, isConflict } of line.unconfirmed)
@@ -259,17 +254,17 @@ export class CacheController<R> {
     this.#giveDue_ms = Number.POSITIVE_INFINITY;
   }
 
-  // ---- backups
+  // ---- backup replica
 
-  /** From now on rows are to name this cache as backup; 0: none. Lines with another backup name it with their next flush. */
+  /** Sets the backup replica (0: none). A shard learns of the change with the next flush of each cache line. */
   setBackupReplica(session: number, now_ms: number): void {
     this.#backupSession = session;
     for (const line of [...this.#dirtyLines]) this.#advance(line, now_ms);
   }
 
-  // ---- time, and what others want to know
+  // ---- timers and status
 
-  /** When `tick` has something to do, monotonic ms. */
+  /** The monotonic time, in ms, at which `tick` next has work to do. */
   deadline(): number {
     const [oldest] = this.#dirtyLines;
     const flush_ms = oldest === undefined ? Number.POSITIVE_INFINITY : oldest.dirtySince_ms + this.#flush_ms;
@@ -285,12 +280,12 @@ export class CacheController<R> {
     if (now_ms < this.#expiryScanDue_ms) return;
     for (const line of [...this.#expiringLines])
       if (line.isOwned && line.newest.latest_ms === undefined) this.#deleteIfExpired(line, now_ms);
-      // Nobody is told expired values, and the next cache that writes the key need not wait for this one.
+      // Evict an expired value: it is never served, and the next cache that writes the key then needs no recall.
       else if (line.takeMode === '' && now_ms >= line.newest.until_ms) this.#evictLine(line, now_ms);
     this.#expiryScanDue_ms = this.#expiringLines.size > 0 ? now_ms + EXPIRY_SCAN_INTERVAL_MS : Number.POSITIVE_INFINITY;
   }
 
-  /** The actions to be done, in this order. */
+  /** Removes and returns the pending actions, which the host must perform in order. */
   drainActions(): CacheAction<R>[] {
     if (this.#actions.length === 0) return this.#actions;
     const actions = this.#actions;
@@ -298,30 +293,28 @@ export class CacheController<R> {
     return actions;
   }
 
-  /** Lines that are to be handed back by actions which the host has not taken yet. */
+  /** The actions that relinquish or flush cache lines and that the host has not collected yet. */
   get pendingGives(): readonly GiveAction[] {
     return this.#actions.filter((action) => action.kind === 'give');
   }
 
-  /** Requests wait for lines. */
   get hasWaitingRequests(): boolean {
     for (const { reads, writes } of this.#lines.values()) if (reads.length > 0 || writes.length > 0) return true;
     return false;
   }
 
-  /** Lines that the shards count as held here. */
+  /** The number of cache lines that the shards consider held by this cache. */
   get heldCount(): number {
     const { M, E, S } = this.history.linesByState;
     return M + E + S + this.#evictedGrants.size;
   }
 
-  /** Shards have yet to answer whether they grant lines. */
   get isAwaitingGrant(): boolean {
     for (const { takeMode } of this.#lines.values()) if (takeMode !== '') return true;
     return false;
   }
 
-  /** All values that were told are in their rows, or with the present backup. */
+  /** True if every acknowledged write is stored in its shard or in the current backup replica. */
   get isBackedUp(): boolean {
     if (this.history.linesByState.M === 0) return true;
     for (const { state, safe, flushedVersion, backup } of this.#lines.values())
@@ -330,19 +323,19 @@ export class CacheController<R> {
     return true;
   }
 
-  /** Bytes of all keys and values, roughly. */
+  /** Approximate total size of the cached keys and values. */
   get bytes(): number {
     return this.#capacity.bytes;
   }
 
-  /** The state of `key` as people see it; undefined when this cache knows nothing of it. */
+  /** The MESI state to display for `key`, or undefined if this cache has no record of the key. */
   stateOf(key: string): LineState | undefined {
     const line = this.#lines.get(key);
     if (line !== undefined && line.state !== 'I') return line.state;
     return line !== undefined || this.history.invalidatedKeys.has(key) ? 'I' : undefined;
   }
 
-  /** Lines with their states, versions and backups, and last the keys of those that were taken away; or only that of `key`. */
+  /** Lists the held cache lines and then the recently invalidated keys. If `key` is set, lists only that key. */
   *list(key?: string): Generator<readonly [key: string, state: LineState, version: number, backup: number]> {
     const match = key === undefined ? undefined : this.#lines.get(key);
     const lines = key === undefined ? this.#lines.values() : match === undefined ? [] : [match];
@@ -351,7 +344,7 @@ export class CacheController<R> {
       if (key === undefined || invalidatedKey === key) yield [invalidatedKey, 'I', 0, 0];
   }
 
-  // ---- one line
+  // ---- processing of a single cache line
 
   #ensureLine(key: string): CacheLine<R> {
     let line = this.#lines.get(key);
@@ -366,21 +359,21 @@ export class CacheController<R> {
     const requests = [...line.reads, ...line.writes.map(({ request }) => request)];
     line.reads = [];
     line.writes = [];
-    // Reads that come from now on are later than the request for the line: others may have written since.
+    // Later reads must not use the grant in flight, because another cache may write the key before they start.
     line.readsBeforeTake = 0;
     line.writesBeforeTake = 0;
     this.#dropIfUnused(line);
     return requests;
   }
 
-  /** Does what the state of the line allows now. Called after everything that happens to the line. */
+  /** Does all work that the cache line's state currently allows. Called after every event on the cache line. */
   #advance(line: CacheLine<R>, now_ms: number): void {
     if (line.reads.length > 0 && this.#hasLease && line.state !== 'I') {
       if (line.isOwned) this.#deleteIfExpired(line, now_ms);
       if (now_ms < line.safe.until_ms) this.#serveReads(line, line.reads.length);
     }
     if (line.isOwned && mayHaveExpired(line.newest, now_ms) && line.reads.length + line.writes.length > 0) {
-      // Only the shard knows whether the value has expired. Return the line, and request it again.
+      // Only the shard knows whether the value has expired, so relinquish the cache line and request it again.
       this.#capacity.remove(line);
       line.isEvicting = true;
     }
@@ -396,8 +389,8 @@ export class CacheController<R> {
   }
 
   /**
-   * Does the writes that wait, if this cache owns the line. The first `earlier` writes began before the shard granted
-   * the line, so they can use the granted value even if it has expired since.
+   * Applies the queued writes if this cache owns the key. The first `earlyCount` writes began before the shard's grant,
+   * so they can use the granted value even if it has expired since.
    */
   #applyWrites(line: CacheLine<R>, now_ms: number, earlyCount = 0): void {
     if (!this.#hasLease || TRANSITIONS[line.state].write.does !== 'change') return;
@@ -408,7 +401,7 @@ export class CacheController<R> {
       if (change.condition !== null && count >= earlyCount && mayHaveExpired(newest, now_ms)) break;
       count++;
       const isMet = isConditionMet(change.condition, newest);
-      // The key is deleted already: this needs no new version and no flush.
+      // Deleting a key that does not exist needs no new version and no flush.
       if (isMet && (change.value !== null || newest.value !== null)) this.#setValue(line, change, request, now_ms);
       else line.unconfirmed.push({ record: newest, request, isConflict: !isMet });
     }
@@ -438,7 +431,7 @@ export class CacheController<R> {
     if (line.backup !== 0) this.#actions.push({ kind: 'record', key: line.key, backup: line.backup, record });
   }
 
-  /** The owner deletes an expired value if the owner set the expiry. The shard decides any other expiry. */
+  /** Deletes an expired value if this cache owns the key and set the expiry. The shard decides any other expiry. */
   #deleteIfExpired(line: CacheLine<R>, now_ms: number): void {
     if (now_ms < line.newest.until_ms || line.newest.latest_ms !== undefined || !line.isOwned || !this.#hasLease)
       return;
@@ -460,7 +453,7 @@ export class CacheController<R> {
     this.#expiryScanDue_ms = Math.min(this.#expiryScanDue_ms, now_ms + EXPIRY_SCAN_INTERVAL_MS);
   }
 
-  /** Tells the results of all writes that are safe by now. */
+  /** Responds to the writes that are now stored in the shard or in the backup replica. */
   #ackSafeWrites(line: CacheLine<R>): void {
     const safeVersion = Math.max(line.flushedVersion, line.backupVersion);
     let ackedCount = 0;
@@ -477,23 +470,23 @@ export class CacheController<R> {
     else if (ackedCount > 0) line.unconfirmed.splice(0, ackedCount);
   }
 
-  /** Brings the row up to date when it is time; at once, if no backup has the newest value. */
+  /** Flushes a modified cache line after `flush_ms`, or immediately if it does not use the current backup replica. */
   #flushIfDue(line: CacheLine<R>, now_ms: number): void {
     if (TRANSITIONS[line.state].flush.does !== 'write_back' || line.flushingVersion > 0) return;
     const hasBackup = line.backup !== 0 && line.backup === this.#backupSession;
     if (hasBackup && now_ms < line.dirtySince_ms + this.#flush_ms) return;
-    // Until the answer comes the row may name either backup, so no confirmation counts.
+    // Until the shard responds, it may have recorded the old or the new backup replica, so ignore acks from both.
     if (!hasBackup) line.backup = 0;
     line.flushingVersion = line.newest.version;
-    // From here on the shard counts the time until the value expires, by another clock.
+    // After this flush, the shard measures the time until the value expires, with a different clock.
     line.copyUntil_ms = now_ms + discountClockDrift(line.newest.until_ms - now_ms);
     this.#dirtyLines.delete(line);
     this.#emitGive(line, 'E', this.#backupSession);
   }
 
-  /** Hands the line back once all its writes are safe: another cache wants it, or it makes room. */
+  /** Relinquishes a recalled or evicted cache line once the shard or the backup replica has all its writes. */
   #relinquishIfDue(line: CacheLine<R>, now_ms: number): void {
-    // A copy that may have expired is useless, and the shard might wait for it before it expires the value.
+    // A copy that may have expired is useless, and the shard might wait for that copy before it expires the value.
     const keepsCopy = line.recalledTo === 'S' && now_ms < line.newest.until_ms;
     const event = this.#isRecalled(line) ? (keepsCopy ? 'share' : 'invalidate') : 'evict';
     if (event === 'evict' && !line.isEvicting) return;
@@ -531,26 +524,25 @@ export class CacheController<R> {
     this.#actions.push({ kind: 'give', key: line.key, grant: line.grant, keep, backup, record });
   }
 
-  /** Asks the shard for what the requests that wait need. */
+  /** Requests a copy or ownership of the key from its shard, if waiting reads or writes need it. */
   #requestIfNeeded(line: CacheLine<R>, now_ms: number): void {
     if (!this.#hasLease || line.takeMode !== '') return;
     const { read, write } = TRANSITIONS[line.state];
     const needsWrite = line.writes.length > 0 && write.does === 'take_x';
-    // The copy has expired: ask for a new one.
+    // If reads are still waiting in state S, the shared copy has expired, so request a new one.
     const needsRead = line.reads.length > 0 && (read.does === 'take_s' || line.state === 'S');
     if (!needsWrite && !needsRead) return;
     line.takeMode = needsWrite ? 'X' : 'S';
     line.takeSent_ms = now_ms;
     line.readsBeforeTake = line.reads.length;
     line.writesBeforeTake = line.writes.length;
-    // Otherwise the shard would wait for this cache to give back a grant that it has no more.
+    // Relinquish an evicted grant of this key first, or the shard would wait for a grant that this cache has dropped.
     const evictedGrant = this.#evictedGrants.get(line.key);
     if (evictedGrant !== undefined) this.#giveEvicted(line.key, evictedGrant);
     const mode = needsWrite ? 'X' : this.#canOwn ? 'E' : 'S';
     this.#actions.push({ kind: 'take', key: line.key, mode, backup: mode === 'S' ? 0 : this.#backupSession });
   }
 
-  /** Forgets a line that is neither held nor wanted. */
   #dropIfUnused(line: CacheLine<R>): void {
     if (line.state === 'I' && line.takeMode === '' && line.reads.length === 0 && line.writes.length === 0)
       this.#lines.delete(line.key);
@@ -567,15 +559,13 @@ export class CacheController<R> {
     this.history.recordTransition(line, from, cause, now_ms);
   }
 
-  // ---- room
+  // ---- capacity and eviction
 
-  /** The line takes room from now on. */
   #track(line: CacheLine<R>): void {
     this.#capacity.add(line);
     this.#trackExpiry(line, line.takeSent_ms);
   }
 
-  /** The line takes no room any more. */
   #untrack(line: CacheLine<R>): void {
     this.#capacity.remove(line);
     this.#dirtyLines.delete(line);
@@ -606,7 +596,6 @@ export class CacheController<R> {
   }
 }
 
-/** True if only the shard knows whether the value has expired. */
 function mayHaveExpired({ until_ms, latest_ms }: LineRecord, now_ms: number): boolean {
   return latest_ms !== undefined && now_ms >= until_ms;
 }

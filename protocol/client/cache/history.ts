@@ -1,15 +1,14 @@
-/** What has happened to the lines of a cache, for people who watch it. */
+/** Statistics and recent state changes of a cache's lines, for status output and metrics. */
 import { deleteOldest } from '../../maps.js';
 import type { LineChangeCause, LineEvent, LineState } from '../../services/cache.js';
 import type { CacheLine } from './line.js';
 import { TRANSITIONS } from './transitions.js';
 
-/** Keys that are remembered of lines which another cache has taken away: they are shown as I. */
+/** How many keys are remembered after another cache's write invalidated them. They are displayed in state I. */
 const INVALIDATED_KEYS_MAX = 1000;
-/** Changes that are remembered. */
 const RECENT_CHANGES_MAX = 30;
 
-/** Every possible change of state: from, to, and why. */
+/** Every possible MESI state change of a cache line, with its cause. */
 export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, cause: LineChangeCause])[] = [
   ...(Object.keys(TRANSITIONS) as LineState[]).flatMap((from) =>
     (Object.keys(TRANSITIONS[from]) as LineEvent[]).flatMap((event) =>
@@ -20,39 +19,36 @@ export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, 
   ...(['M', 'E', 'S'] as const).map((from) => [from, 'I', 'end'] as const),
 ];
 
-/** The last change of a line. */
+/** The latest state change of one cache line. */
 export interface LineChange {
   readonly key: string;
   readonly state: LineState;
   readonly version: number;
   readonly cause: LineChangeCause;
-  /** Monotonic ms. */
+  /** Monotonic time. */
   readonly at_ms: number;
 }
 
-/** Counts since the start. */
 export interface CacheCounts {
   hits: number;
   misses: number;
   writes: number;
-  /** Lines that went because another cache wrote. */
+  /** Cache lines that were dropped because another cache wrote the key. */
   invalidations: number;
-  /** Records that were written to their rows. */
+  /** Values that this cache wrote back to their shards. */
   write_backs: number;
   evictions: number;
 }
 
 export class CacheHistory {
   readonly counts: CacheCounts = { hits: 0, misses: 0, writes: 0, invalidations: 0, write_backs: 0, evictions: 0 };
-  /** How many lines are in which state. */
   readonly linesByState = { M: 0, E: 0, S: 0 };
-  /** How often lines changed, by from, to and cause: `S I invalidate`. */
+  /** The number of state changes by old state, new state and cause, with keys such as `S I invalidate`. */
   readonly transitions = new Map<string, number>();
-  /** Keys of lines that were taken away, longest ago first. */
+  /** Keys that another cache's write has invalidated, oldest first. */
   readonly invalidatedKeys = new Set<string>();
   readonly #recentChanges = new Map<string, LineChange>();
 
-  /** `line` is in another state from now on. */
   recordTransition(
     { key, state, newest: { version } }: CacheLine,
     from: LineState,
@@ -72,7 +68,7 @@ export class CacheHistory {
     if (this.#recentChanges.size > RECENT_CHANGES_MAX) deleteOldest(this.#recentChanges);
   }
 
-  /** What changed last, newest first. */
+  /** The latest state changes, at most one per key, newest first. */
   get recentChanges(): LineChange[] {
     return [...this.#recentChanges.values()].reverse();
   }

@@ -1,6 +1,7 @@
 /**
- * A cache as a client of the cluster: the controller, with a connection of its own, so that the end of its session costs no lock. Every node runs one, and so
- * does a program with a near cache. The host uses callbacks only: in a node nothing may depend on when promises run.
+ * Connects a cache controller to the cluster. Every node runs a host, and so does an application with a near cache. The
+ * host has its own connection, so that the expiry of its session releases none of the application's locks. It uses only
+ * callbacks, because a node must not depend on when promises run.
  */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { encode } from '../../codec.js';
@@ -37,61 +38,60 @@ import {
 } from './wire.js';
 
 /**
- * How long `close` waits for the end of the session, ms. In a program, and where the log takes nothing any more, it waits for the lines to be given back for as
- * long before that.
+ * How long `close` waits for the session to end. In an application, or if the Raft log accepts no writes, `close` first
+ * waits up to the same time for the cache lines to be relinquished.
  */
 const CLOSE_TIMEOUT_MS = 1000;
-/** How long it waits for the end of the session where the log takes nothing any more, ms. */
+/** How long `close` waits for the session to end if the Raft log accepts no writes. */
 const CUT_OFF_TIMEOUT_MS = 250;
-/** Lines that one command can give back, and the bytes of their keys and values. */
+/** Limits of one command that relinquishes cache lines: their number, and the size of their keys and values. */
 const GIVE_LINES_MAX = 1000;
 const GIVE_BYTES_MAX = 500_000;
-/** A closing cache gives back so many lines, and the next ones once fewer are under way: a line that somebody waits for must not come behind all others. */
+/**
+ * A closing cache relinquishes this many cache lines at a time, and more once fewer are in flight, so that a recalled
+ * cache line is not queued behind all the others.
+ */
 const CLOSE_BATCH_LINES = 2000;
-/** Greatest size of the other fields of a line. */
+/** Maximum encoded size of a cache line, excluding its key and value. */
 const LINE_OVERHEAD_BYTES = 64;
 
-/** Hears what becomes of the requests to a cache, and of its lines. */
+/** Callbacks for the results of a cache's requests, and for changes to its cache lines and session. */
 export interface HostHandlers<R> {
-  /** A read was answered, or a write was done. */
+  /** Called when a read has its value or a write has completed. */
   onResult(request: R, record: LineRecord, state: LineState): void;
-  /** The condition of a write does not hold, as `record` shows. */
+  /** Called when a conditional write fails. `record` is the key's current value and version. */
   onConflict(request: R, record: LineRecord): void;
   onError(request: R, error: ConcordError): void;
-  /** The cache has lost the line of `key`. */
   onLineDropped(key: string): void;
-  /** The cache has a session. */
   onSessionOpened?(session: number): void;
-  /** The session has ended. */
   onSessionEnded?(): void;
-  /** `backup` has to keep a write. */
+  /** Must send a write to the backup replica whose session is `backup`. */
   replicate?(key: string, backup: number, record: LineRecord): void;
-  /** The shard has this version. */
+  /** Called when the key's shard has stored `version`. */
   onFlushed?(key: string, version: number): void;
-  /** Where it is noted what is asked for a key; undefined where nobody wants to know. */
+  /** Returns the trace that records the requests for `key`, or undefined if the key is not being traced. */
   traceFor?(key: string): HopTracer | undefined;
-  /** The owners of these lines are gone, and their rows name this cache as backup. */
+  /** Called with the cache lines whose owner's session has ended and whose backup replica is this cache. */
   onOrphans?(group: string, orphans: RecallNotice['orphans']): void;
 }
 
 export interface HostSettings extends ControllerSettings {
   readonly clientId: string;
   readonly cluster: string;
-  /** Addresses to begin with. */
+  /** Returns the seed addresses for the first connection. */
   readonly nodes: () => readonly string[];
 }
 
-/** Circumstances in which a cache is closed. */
+/** Determines how long a closing cache waits before it ends its session. */
 export interface ClosePolicy {
-  /** Other caches still need this one. */
+  /** True while other caches still depend on this cache. */
   isNeeded(): boolean;
-  /** The log takes nothing any more: nobody else could get the lines. */
+  /** True if the Raft log accepts no writes, so that no other cache could acquire this cache's keys. */
   isCutOff(): boolean;
-  /** How long to wait while the log takes something, ms. */
+  /** Maximum wait while the Raft log accepts writes. */
   readonly timeout_ms: number;
 }
 
-/** The cache of a program. */
 const NEAR_CACHE_CLOSE_POLICY: ClosePolicy = {
   isNeeded: () => false,
   isCutOff: () => false,
@@ -106,7 +106,7 @@ export class CacheHost<R> implements ClientService {
   readonly #nodes: () => readonly string[];
   readonly #handlers: HostHandlers<R>;
   readonly #session: Session;
-  /** The cache of a node always has a session, for it is the backup of others. */
+  /** A node's cache always keeps a session open, because it is the backup replica of other caches. */
   readonly #isNode: boolean;
   readonly #watches = new Map<string, RecallWatch>();
   readonly #takeWindows = new Map<string, TakeWindow>();
@@ -115,17 +115,16 @@ export class CacheHost<R> implements ClientService {
   });
   #isDrainScheduled = false;
   #isStarted = false;
-  /** The cache gives its lines back, and asks for no others. No further session follows. */
+  /** True once the cache is relinquishing its cache lines. It then requests no others and opens no new session. */
   #isClosing = false;
-  /** The session is being ended: no line is sure any more. */
+  /** True once the request to end the session is sent. A lease renewal must then not make the cache usable again. */
   #isEndingSession = false;
   #isClosed = false;
-  /** Commands that give lines back and are not answered yet. */
   readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();
 
   constructor(settings: HostSettings, env: Env, handlers: HostHandlers<R>) {
     const { clientId, cluster } = settings;
-    // `timeout_ms` is for calls of programs, and this cache makes none.
+    // `timeout_ms` is unused: it applies only to application calls, and this connection makes none.
     const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
     this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS }, env);
     this.#connection.watch(this);
@@ -142,12 +141,12 @@ export class CacheHost<R> implements ClientService {
     return this.#session.info;
   }
 
-  /** The line of `key`, if its value may be told at once. Every hit takes this path. `now_ms`: the present time, if the caller knows it. */
+  /** Returns the cache line if a read can use its value immediately. This is the hot path of every cache hit. */
   tryHit(key: string, now_ms = this.alarms.now()): CacheLine<R> | undefined {
     return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;
   }
 
-  /** A read that was no hit. The answer comes later, never within the call. */
+  /** Queues a read that missed the cache. The handlers always get the result asynchronously. */
   read(key: string, request: R): void {
     if (this.#rejectIfClosing(request)) return;
     this.ensureSession();
@@ -160,54 +159,52 @@ export class CacheHost<R> implements ClientService {
     this.withController((controller, now_ms) => controller.write(key, change, request, now_ms));
   }
 
-  /** Runs `what` with the controller, and has the actions done that follow. */
+  /** Runs `operation` on the controller, and schedules the actions that result. */
   withController<T>(operation: (controller: CacheController<R>, now_ms: number) => T): T {
     const now_ms = this.alarms.now();
-    // After a sleep of the machine, messages are read before any timer rings. The controller has to know first that its session may have ended.
+    // After the machine wakes, messages arrive before timers fire, so first check whether the session may have expired.
     this.#session.hasValidLease(now_ms);
     const result = operation(this.controller, now_ms);
     this.#scheduleActions();
     return result;
   }
 
-  /** Why nobody can be asked for `key` at the moment, or undefined. */
+  /** Returns the reason why the key's shard is currently unreachable, or undefined. */
   obstacleTo(key: string): SendBlocker | undefined {
     return this.links.sendBlockerFor(this.links.shards === 0 ? COORDINATION_GROUP : this.#groupOf(key));
   }
 
-  /** The cluster cannot have ended the session. */
   hasLease(): boolean {
     return this.#session.hasValidLease();
   }
 
-  /** Other caches would have to wait for lines until the session has ended. */
+  /** True if other caches would have to wait for this cache's session to end before they get some of its keys. */
   get holdsLines(): boolean {
     return this.controller.heldCount > 0 || this.#givesInFlight.size > 0 || this.controller.pendingGives.length > 0;
   }
 
-  /** This process has values that their shards do not have. */
   get hasUnflushedWrites(): boolean {
     const isGiving = [...this.#givesInFlight.values()].some(({ hasValues }) => hasValues);
     return isGiving || this.controller.pendingGives.some(hasValue) || this.controller.history.linesByState.M > 0;
   }
 
-  /** No value that was told is in the memory of this process alone. While the cache closes, the backup does not count either. */
+  /** True if no acknowledged write exists only in this process. During `close`, all writes must be in the shards. */
   get areWritesSafe(): boolean {
     return this.#isClosing ? !this.hasUnflushedWrites : this.controller.isBackedUp;
   }
 
-  /** Returns a function that tells whether all values have arrived that are being given to shards at this moment. */
+  /** Returns a predicate that is true once all write-backs that are currently in flight have finished. */
   trackPendingFlushes(): () => boolean {
     const gives = [...this.#givesInFlight].filter(([, { hasValues }]) => hasValues);
     return () => !gives.some(([give]) => this.#givesInFlight.has(give));
   }
 
-  /** Has every shard tell which lines to give back, and for which to answer as backup: a backup need not have a line of the shard itself. */
+  /** Subscribes to recalls and recovery requests of all shards, because a backup replica may hold no key of a shard. */
   watchAll(): void {
     for (const group of shardGroupNames(this.links.shards)) this.#watch(group);
   }
 
-  /** Answers as backup of `owner` in one shard: writes down the records of that owner, and then frees its lines. */
+  /** As backup replica of the ended session `owner`, writes its records to one shard and frees its cache lines. */
   recover(
     group: string,
     owner: number,
@@ -230,7 +227,7 @@ export class CacheHost<R> implements ClientService {
     } while (records.length > 0);
   }
 
-  /** Writes down the records that it has as backup of `owner`, whose lines stay as they are. Each shard gets one command after the other. */
+  /** As backup replica of `owner`, sends its records to each shard in sequential commands. `owner` keeps its keys. */
   save(
     owner: number,
     backedUp: ReadonlyMap<string, LineRecord>,
@@ -247,13 +244,13 @@ export class CacheHost<R> implements ClientService {
         return;
       }
       const encodeBodyAt = (now_ms: number) => encodeSave(owner, batch, now_ms);
-      // The command is refused while a member is of the release before.
+      // Stop if `line.save` fails, as it does while any member runs the previous release.
       const onEnd = (executed: boolean) => sendNext(group, executed ? records : []);
       this.#persistRecords(group, { operation: LINE_OPERATIONS.save, encodeBodyAt }, batch, onWritten, onEnd);
     };
     for (const [group, records] of [...groups]) {
       sendNext(group, records);
-      // A leader that was handing over to the lost node takes commands again, and tells nobody.
+      // A leader that was transferring leadership to the failed node accepts commands again without notifying clients.
       this.#connection.lane(group).skipBackoff();
     }
   }
@@ -273,17 +270,17 @@ export class CacheHost<R> implements ClientService {
     this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, onEnd);
   }
 
-  /** Ends a session that a former process of the same name has left. */
+  /** Ends a session, such as one that an earlier process with the same client ID left open. */
   closeSession(session: number, timeout_ms: number, done: () => void): void {
     this.#connection.closeSession(session, timeout_ms, done);
   }
 
-  /** Runs a command of `c` in this session, for the node. `done` gets the result, or undefined when the command was not done or nobody knows. */
+  /** Runs a node's command in the coordination group. `done` gets undefined if it failed or its outcome is unknown. */
   runCommand(operation: number, body: Buffer, done: (value: unknown) => void): void {
     this.#submit(COORDINATION_GROUP, { operation, body, mustRun: true }, done);
   }
 
-  /** Sends `line.reclaim` to a shard. `done` gets the number of lines, which is 0 if the command failed. */
+  /** Sends `line.reclaim` to a shard. `done` gets the number of reclaimed cache lines, or 0 if the command failed. */
   reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void {
     this.#submit(group, { operation: LINE_OPERATIONS.reclaim, body: encode([session, asBackup]) }, (lines) =>
       done(Number(lines ?? 0)),
@@ -304,7 +301,10 @@ export class CacheHost<R> implements ClientService {
     this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => done(result));
   }
 
-  /** Gives all lines back, ends the session, and closes the connections. If nobody waits for the session of a node, it is left to expire. */
+  /**
+   * Relinquishes all cache lines, ends the session and disconnects. A node's session is left to expire if no other
+   * cache is waiting for it.
+   */
   close(done: () => void, policy: ClosePolicy = NEAR_CACHE_CLOSE_POLICY): void {
     const { isNeeded, isCutOff, timeout_ms } = policy;
     this.#isClosing = true;
@@ -324,13 +324,13 @@ export class CacheHost<R> implements ClientService {
     else this.#endSession(done, true);
   }
 
-  /** Closes the connections at once, and tells nobody. */
+  /** Closes the connections immediately, without notifying the cluster. */
   halt(): void {
     this.#isClosed = true;
     this.#connection.queries.stop();
   }
 
-  // ---- the session
+  // ---- session events
 
   needsSession(): boolean {
     return !this.#isClosing && !this.#isClosed && (this.#isNode || this.controller.hasWaitingRequests);
@@ -361,11 +361,11 @@ export class CacheHost<R> implements ClientService {
     this.#handlers.onSessionEnded?.();
   }
 
-  // ---- the links
+  // ---- connection events
 
   onLinkDown(link: Link, _wasUp: boolean, reason: CloseReason): void {
     for (const watch of this.#watches.values()) watch.onLinkDown(link);
-    // The user or the secret was removed, so no recall can arrive, and the lease would allow hits for 2 s more.
+    // The user or secret was removed, so no recall can arrive. Evict now, or the lease would allow hits for 2 s more.
     if (!this.#isNode && reason.error?.code === 'LOGIN_FAILED')
       this.withController((controller, now_ms) => controller.evictAll(now_ms));
   }
@@ -384,9 +384,9 @@ export class CacheHost<R> implements ClientService {
     this.#watches.get(group)?.ensureSubscribed();
   }
 
-  // ---- what the controller wants done
+  // ---- execution of the controller's actions
 
-  /** Connects, and opens a session unless there is one. */
+  /** Connects and opens a session, unless the cache already has one or is closing. */
   ensureSession(): void {
     if (this.#isClosing || this.#isClosed) return;
     if (!this.#isStarted) {
@@ -396,7 +396,7 @@ export class CacheHost<R> implements ClientService {
     this.#session.ensureOpen();
   }
 
-  /** Does the actions at the end of the turn, so that each shard gets all of them in one command. */
+  /** Defers the actions to the end of the loop iteration, so that each shard gets them in one batch. */
   #scheduleActions(): void {
     if (this.#isDrainScheduled || this.#isClosed) return;
     this.#isDrainScheduled = true;
@@ -407,14 +407,14 @@ export class CacheHost<R> implements ClientService {
   }
 
   #runActions(): void {
-    // Before a node has told how many shards there are, nobody knows whom to ask.
+    // Keys cannot be mapped to shards until a node has reported the number of shards.
     if (this.links.shards === 0) return;
     const gives = new Map<string, GiveAction[]>();
     for (const action of this.controller.drainActions()) {
       if (action.kind === 'give') getOrInsert(gives, this.#groupOf(action.key), () => []).push(action);
       else if (action.kind === 'take') {
         const group = this.#groupOf(action.key);
-        // Keep the order of the controller: a line is given back before it is asked for again.
+        // Preserve the controller's order: a cache line must be relinquished before it is requested again.
         this.#sendGives(group, gives);
         this.#queueTake(group, action.key, action.mode, action.backup);
       } else this.#notifyHandlers(action);
@@ -454,7 +454,7 @@ export class CacheHost<R> implements ClientService {
     takeWindow.add(() => this.#sendTake(takeWindow, group, key, mode, backup));
   }
 
-  /** A take that is sent in a later session would get a line that the controller no longer expects. */
+  /** If a queued `line.take` ran in a later session, it would get a cache line that the controller does not expect. */
   #dropTakes(): void {
     for (const takeWindow of this.#takeWindows.values()) takeWindow.stop();
     this.#takeWindows.clear();
@@ -473,14 +473,14 @@ export class CacheHost<R> implements ClientService {
       },
     };
     this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, (_, error) => {
-      // After the end of the session nothing is left to do.
+      // Once the session has ended, the controller no longer expects this cache line.
       if (error?.code === 'SESSION_EXPIRED' || error?.code === 'CLOSED') {
         takeWindow.releaseSlot();
         return;
       }
       takeWindow.onResponse(error?.code === 'WAIT_LIMIT');
       if (error === undefined) return;
-      // Only this attempt has failed. The requests have deadlines of their own.
+      // Only this attempt has failed. The waiting reads and writes have their own deadlines.
       if (error.code === 'DEADLINE' || error.code === 'WAIT_LIMIT')
         this.withController((controller, now_ms) => controller.onGrantTimeout(key, now_ms));
       else for (const request of this.controller.onGrantRejected(key)) this.#handlers.onError(request, error);
@@ -496,7 +496,7 @@ export class CacheHost<R> implements ClientService {
     }
   }
 
-  /** Where it is noted what is asked for the first of these keys that somebody traces: a write without a backup is answered once the row has it. */
+  /** Returns the trace of the first traced key, because a write without a backup replica waits for this flush. */
   #firstTrace(gives: readonly GiveAction[]): HopTracer | undefined {
     for (const { key } of gives) {
       const hops = this.#handlers.traceFor?.(key);
@@ -511,7 +511,7 @@ export class CacheHost<R> implements ClientService {
       name: gives[0]?.key ?? '',
       tracer: this.#firstTrace(gives),
       body: encodeGive(gives, this.alarms.now()),
-      // A retry with the original remaining time would extend the key's life by the time that the command has waited.
+      // A retry with the original remaining time would delay the key's expiry by the time that the command has waited.
       encodeBodyAt: gives.some(hasExpiry) ? (now_ms) => encodeGive(gives, now_ms) : undefined,
       fence: '',
       mustRun: true,
@@ -542,7 +542,7 @@ export class CacheHost<R> implements ClientService {
     return shardGroupName(shardOf(key, this.links.shards));
   }
 
-  /** Has the shard tell which lines others wait for. */
+  /** Subscribes to a shard's recalls, which name the cache lines that other caches are waiting for. */
   #watch(group: string): void {
     if (this.#watches.has(group)) return;
     const watch = new RecallWatch(group, this.#connection.queries, (recalls) => this.#onRecalls(group, recalls));
@@ -557,7 +557,7 @@ export class CacheHost<R> implements ClientService {
     return true;
   }
 
-  /** `isVain`: the log takes nothing any more, so most likely the session cannot be ended. */
+  /** If `isCutOff` is true, the Raft log accepts no writes, so the session probably cannot be ended. */
   #endSession(done: () => void, isCutOff: boolean): void {
     if (this.#isClosed) {
       done();
@@ -567,7 +567,7 @@ export class CacheHost<R> implements ClientService {
       this.#session.stopRenewing();
       this.#dropTakes();
       this.#connection.abandonAll('the cache was closed');
-      // Some requests have their answers, and only wait for the end of the turn.
+      // Some requests already have results, which were only deferred to the end of the loop iteration.
       for (const action of this.controller.drainActions())
         if (action.kind !== 'take' && action.kind !== 'give') this.#notifyHandlers(action);
       for (const request of this.controller.abandonRequests())
@@ -594,7 +594,7 @@ function hasExpiry({ record }: GiveAction): boolean {
   return record !== null && record.until_ms !== Number.POSITIVE_INFINITY;
 }
 
-/** How many of the first lines fit into one command: at least one. */
+/** Returns how many cache lines from the start of the list fit in one command: always at least one. */
 function countFitting(lines: readonly (readonly [key: string, record: LineRecord | null])[]): number {
   let bytes = 0;
   const end = lines.findIndex(([key, record], i) => {

@@ -1,6 +1,7 @@
 /**
- * Finds out which owned keys have a value, for one listing. Only a key's owner knows, and a read at any other node
- * would move the value there. So each node is asked about the lines that it holds, and no reply contains a value.
+ * Finds out, for one key listing, which keys have a value if a cache owns them. Only the owning cache knows, and a read
+ * at any other node would move the value there. Each node is therefore queried only about the cache lines that it
+ * holds, and no response contains a value.
  */
 import { READ_FLAGS } from '../../services/cache.js';
 import type { ResolvedOptions } from '../session/arguments.js';
@@ -16,7 +17,7 @@ type ReadAtNode = (key: string, options: ResolvedOptions, flags: number) => Prom
 export class KeyProbe {
   readonly #connection: ClusterConnection;
   readonly #read: ReadAtNode;
-  /** The number of keys for which each node has answered. The likeliest owner is asked first. */
+  /** The number of keys that each node has resolved so far, so that the likeliest owner is queried first. */
   readonly #resolvedCounts = new Map<string, number>();
   readonly #failedNodes = new Set<string>();
 
@@ -25,7 +26,6 @@ export class KeyProbe {
     this.#read = read;
   }
 
-  /** Returns those of `keys` that have a value. */
   async filterExisting(keys: readonly string[], options: ResolvedOptions): Promise<ReadonlySet<string>> {
     const existing = new Set<string>();
     const unresolved = new Set(keys);
@@ -46,7 +46,7 @@ export class KeyProbe {
       ).catch(() => this.#failedNodes.add(node));
       this.#resolvedCounts.set(node, (this.#resolvedCounts.get(node) ?? 0) + countBefore - unresolved.size);
     }
-    // The line has moved since the shard listed it, or its owner is unreachable.
+    // The remaining keys have moved to another cache since the shard listed them, or their owner is unreachable.
     await forEachConcurrent(unresolved, (key) => probe(key, options, READ_FLAGS.noValue));
     return existing;
   }

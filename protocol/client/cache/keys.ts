@@ -1,4 +1,4 @@
-/** The keys of a cluster in order. Each shard has some of them, and lists its own page by page. */
+/** Lists a cluster's cache keys in sorted order, by merging the paged listings of all shards. */
 
 import { isUnavailable } from '../../errors.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../groups.js';
@@ -15,7 +15,7 @@ type KeyPage = ResultOf<'line.keys'>;
 
 const PAGE_SIZE = CACHE_SERVICE.limits.lines_per_command_max.value;
 
-/** Keys that begin with `prefix`. `has`: whether these keys have values, asked of the caches. */
+/** Lists the keys that start with `prefix`. `filterExisting` queries the caches for which keys have a value. */
 export async function* listKeys(
   connection: ClusterConnection,
   prefix: string,
@@ -32,7 +32,7 @@ export async function* listKeys(
     throwInvalid(`\`onUnavailable\` must be a function, got ${describeValue(onUnavailable)}`);
   connection.checkCall(options);
   const incompleteShards = new Set<string>();
-  /** Returns undefined if the shard is unavailable and the caller accepts that. */
+  /** Returns undefined if the shard is unavailable and the caller allows a partial listing. */
   async function skipIfUnavailable<T>(group: string, attempt: Promise<T>): Promise<T | undefined> {
     try {
       return await attempt;
@@ -54,7 +54,7 @@ export async function* listKeys(
       const lastRow = page.at(-1);
       if (lastRow === undefined) return;
       const ownedKeys = page.flatMap(([key, exists]) => (exists === null ? [key] : []));
-      // Only the owner of a key knows whether it has a value. If the owner is down, each page would time out again.
+      // Only the cache that owns a key knows if it has a value. If that cache is down, every page would time out.
       const existing =
         ownedKeys.length === 0 || incompleteShards.has(group)
           ? undefined
@@ -70,7 +70,6 @@ export async function* listKeys(
   );
 }
 
-/** What several ordered lists hold, as one ordered list. */
 async function* mergeSorted(
   lists: readonly AsyncGenerator<string, void, undefined>[],
 ): AsyncGenerator<string, void, undefined> {
@@ -86,12 +85,11 @@ async function* mergeSorted(
   }
 }
 
-/** Calls in flight for one list of keys. */
 const KEY_CONCURRENCY = 256;
 
 /**
- * Calls `act` for each item with bounded concurrency, so that each call's timeout starts when it is sent. Rejects with
- * the first failure: calls in flight continue, and no others start.
+ * Calls `action` for each item with bounded concurrency, so that each call's timeout starts when it is sent. Rejects
+ * with the first failure: calls in flight continue, and no others start.
  */
 export async function forEachConcurrent<I>(
   items: Iterable<I>,

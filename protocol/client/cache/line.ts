@@ -1,22 +1,25 @@
-/** One key in a cache. */
+/** A cache line: one cache's copy of one key, with its MESI state and its waiting requests. */
 import type { LineState } from '../../services/cache.js';
 
-/** A value as a cache holds it. */
+/** One version of a key's value, with its expiry. */
 export interface LineRecord {
-  /** A MessagePack value; null: there is no such key. */
+  /** The value as MessagePack, or null if the key does not exist. */
   readonly value: Buffer | null;
-  /** Grows with every write of the key, also over its deletion. */
+  /** Increases with every write of the key, even if the key was deleted in between. */
   readonly version: number;
-  /** Until this time it may be told, monotonic ms; Infinity: for ever. */
+  /** The monotonic time until which the value can be served, or Infinity if it never expires. */
   readonly until_ms: number;
   /**
-   * Set if the expiry came with the grant. The shard has the exact date, and this cache knows only that the value
-   * expires between `until_ms` and this time, monotonic ms.
+   * Set if the expiry came with the shard's grant. Only the shard has the exact expiry; this cache knows that the value
+   * expires between `until_ms` and this monotonic time.
    */
   readonly latest_ms?: number;
 }
 
-/** A write that was done here and is not safe yet; or a refusal because of such a write. `request` undefined: nobody waits for it. */
+/**
+ * A write that is not yet in the shard or the backup replica, or a conflict that such a write caused. `request` is
+ * undefined if no caller is waiting.
+ */
 export interface UnconfirmedWrite<R> {
   readonly record: LineRecord;
   readonly request: R | undefined;
@@ -25,49 +28,51 @@ export interface UnconfirmedWrite<R> {
 
 const ABSENT_RECORD: LineRecord = { value: null, version: 0, until_ms: Number.POSITIVE_INFINITY };
 
-/** A line. Only the controller and the policy change its fields. */
+/** Only the cache controller and the eviction policy change a cache line's fields. */
 export class CacheLine<R = unknown> {
   readonly key: string;
   state: LineState = 'I';
-  /** Names the grant in messages from and to the shard. */
+  /** The ID of the shard's grant, which identifies this copy of the key in messages to and from the shard. */
   grant = 0;
-  /** The record that reads get: the newest that would survive the loss of this process. */
+  /** The record that reads return: the newest one that would survive the loss of this process. */
   safe = ABSENT_RECORD;
   newest = ABSENT_RECORD;
-  /** The newest versions that the row and the backup are known to have. */
+  /** The newest versions that the shard and the backup replica are known to have. */
   flushedVersion = 0;
   backupVersion = 0;
-  /** The session of the cache that the row names as backup: only its confirmations count. 0 for none. */
+  /** The session of the backup replica that the shard has recorded, or 0. Only that replica's acks are valid. */
   backup = 0;
-  /** Until this time, monotonic ms, a copy of the value in the row may be told when this cache does not own the line any more. Infinity after a write here. */
+  /**
+   * The monotonic time until which a shared copy of the shard's value can be served after this cache relinquishes
+   * ownership. Infinity after a local write.
+   */
   copyUntil_ms = Number.POSITIVE_INFINITY;
-  /** The version that is on its way to the row; 0 for none. */
+  /** The version whose flush to the shard is in flight, or 0 for none. */
   flushingVersion = 0;
-  /** Since when the row is out of date, monotonic ms. */
+  /** The monotonic time since which the shard's value has been out of date. */
   dirtySince_ms = 0;
-  /** What the shard was asked for and has not granted yet; when; and how many reads waited then. */
+  /** The pending request to the shard: its mode ('' for none), its time, and how many reads were waiting then. */
   takeMode: '' | 'S' | 'X' = '';
   takeSent_ms = 0;
   readsBeforeTake = 0;
-  /** How many writes were waiting when the shard was asked. */
   writesBeforeTake = 0;
-  /** The greatest grant that was recalled. */
+  /** The highest grant ID that the shard has recalled. */
   recalledGrant = 0;
   recalledTo: 'S' | 'I' = 'S';
-  /** The line has to make room, and goes as soon as its writes are safe. */
+  /** True if the cache line will be evicted as soon as the shard or the backup replica has all its writes. */
   isEvicting = false;
   reads: R[] = [];
   writes: { readonly change: CacheWrite; readonly request: R }[] = [];
   unconfirmed: UnconfirmedWrite<R>[] = [];
-  /** The value as programs read it, and the record from which it was decoded: that happens at most once for each record. */
+  /** Memoizes the decoded value, so that each record is decoded at most once. */
   decoded: unknown;
   decodedFrom: LineRecord | undefined;
-  /** The encoded answer to a hit, and the record from which it was made. */
+  /** Memoizes the encoded response to a cache hit, with the record and state from which it was built. */
   response: Buffer | undefined;
   responseRecord: LineRecord | undefined;
   responseState: LineState | undefined;
 
-  /** For the policy: the neighbours in its list, and whether the line was used lately. */
+  /** State of the eviction policy: list membership, the SIEVE visited flag, and the links of the list. */
   isListed = false;
   isVisited = false;
   newer: CacheLine<R> | undefined;
@@ -82,14 +87,13 @@ export class CacheLine<R = unknown> {
   }
 }
 
-/** The condition of a write: the key has this version (0: there is no such key), or this value. */
+/** A write's precondition: the key has this version (0: the key does not exist) or this value. */
 export type WriteCondition = readonly ['version', number] | readonly ['value', Buffer | null];
 
-/** A write. */
 export interface CacheWrite {
-  /** null deletes. */
+  /** The new value, or null to delete the key. */
   readonly value: Buffer | null;
-  /** 0: never. null: the key keeps its expiry. */
+  /** Time until the key expires. 0 means never, and null keeps the key's current expiry. */
   readonly expire_ms: number | null;
   readonly condition: WriteCondition | null;
 }

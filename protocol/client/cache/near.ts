@@ -1,4 +1,7 @@
-/** The near cache: lines in the program itself, so that a hit is a look into a Map. Writes go to the cache of a node, which takes the line back first. */
+/**
+ * The near cache keeps read-only copies of keys in the application's process, so a hit is a Map lookup. Writes go to a
+ * node's cache, which first invalidates the copy here.
+ */
 
 import { types } from 'node:util';
 import { type HeapTimer, UNSET_SLOT } from '../../alarms.js';
@@ -27,15 +30,13 @@ import { decodeCacheValue } from './wire.js';
 
 const DEFAULT_LINES = 10_000;
 const DEFAULT_BYTES = 64 << 20;
-/** Greatest number of listeners to changes. */
 const LISTENERS_MAX = 1024;
 
-/** Reads in flight for one `getMany`. The other keys wait, so that their timeouts do not run yet. */
+/** Maximum reads in flight for one `getMany`. The other keys are queued, so their timeouts do not start yet. */
 const READS_IN_FLIGHT_MAX = 512;
-/** Replaces a line's decoded value if readers cannot share it. */
+/** Stored in place of a cache line's decoded value if readers cannot safely share that value. */
 const UNSHARED = Symbol('unshared');
 
-/** A read that waits for a line. */
 class PendingRead implements HeapTimer {
   at_ms = 0;
   slot = UNSET_SLOT;
@@ -51,14 +52,13 @@ class PendingRead implements HeapTimer {
   }
 }
 
-/** The near cache of a client. */
 export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead> {
   readonly #connection: ClusterConnection;
   readonly #host: CacheHost<PendingRead>;
   readonly #remote: RemoteCache<T>;
   readonly #pendingReads = new Set<PendingRead>();
   readonly #listeners = new Set<(key: string) => void>();
-  /** Reads for `cache()`: each returns a value of its own, and not the shared one. */
+  /** The reads that `cluster.cache()` uses. Each returns a private copy of the value, not the shared frozen object. */
   readonly copyingReads: NearReads<T> = {
     get: async <V extends T = T>(key: string, options?: CallOptions) =>
       decodeRecord(this.#host.tryHit(key)?.safe ?? (await this.#load(key, options))) as V | undefined,
@@ -76,9 +76,9 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     this.#host = new CacheHost(
       {
         clientId: deriveClientId(CACHE_CLIENT_PREFIX.near, settings.clientId),
-        // The full name of the cluster keeps out another cluster of the same name.
+        // Use the cluster's full name, so that a different cluster with the same short name is rejected.
         cluster: links.buildHello('').cluster,
-        // The given addresses may be the only way to the cluster, or they may be gone by now.
+        // Use both lists: the configured addresses may be the only route to the cluster, or may be obsolete by now.
         nodes: () => [...settings.nodes, ...links.members.map(({ address }) => address)],
         lines_max: lines,
         bytes_max: bytes,
@@ -141,7 +141,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     this.#listeners.add(listener);
     const load = async (key: string) => loaded.set(key, await get(key));
     await forEachConcurrent(uniqueKeys, load, READS_IN_FLIGHT_MAX).finally(() => this.#listeners.delete(listener));
-    // Some keys have changed while others were being read. Tell of these changes once the caller has the values.
+    // Some keys changed while others were being read. Notify the listeners once the caller has the values.
     for (const key of changed) this.onLineDropped(key);
     const values = new Map<string, V>();
     for (const key of uniqueKeys) {
@@ -167,13 +167,13 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     checkFunction('the listener', listener);
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an onInvalidate listener: the maximum is ${LISTENERS_MAX} per client`);
-    // The same function may listen twice.
+    // Wrap the listener, so that the same function can be registered twice.
     const wrapper = (key: string) => listener(key);
     this.#listeners.add(wrapper);
     return () => this.#listeners.delete(wrapper);
   }
 
-  /** Sizes that the options do not name stay as they are. */
+  /** Limits that are omitted from the options keep their current values. */
   resize(options: NearCacheOptions | undefined): void {
     const { lines, bytes } = parseSizeLimits(options);
     this.#host.withController((controller, now_ms) => controller.resize(lines ?? controller.lines_max, now_ms, bytes));
@@ -188,18 +188,18 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     if (this.#removePending(pending)) pending.resolve(record);
   }
 
-  /** Only writes are refused, and this cache writes nothing. */
+  /** Never called, because only writes can conflict and a near cache performs none. */
   onConflict(): void {}
 
   onError(pending: PendingRead, error: ConcordError): void {
     if (!this.#pendingReads.has(pending)) return;
-    // The read goes on in the next session.
+    // The cache's session expired, so retry the read in the next session.
     if (error.code === 'RETRY') this.#host.read(pending.key, pending);
     else if (this.#removePending(pending)) pending.reject(error);
   }
 
   onLineDropped(key: string): void {
-    // Later, so that a promise which was just resolved with the value comes first: otherwise its program would keep the old value for good.
+    // Run after any promise that was just resolved with the old value, or the application would keep that value.
     for (const listener of this.#listeners)
       this.#host.alarms.defer(() => {
         if (this.#listeners.has(listener)) listener(key);
@@ -218,7 +218,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     return { value: decode(record) as V, version: record.version, state: 'S', source, node: '' };
   }
 
-  /** A read that was no hit. The `await` makes the stack of an error show the caller. */
+  /** Handles a cache miss. The `await` keeps the caller in the stack trace of an error. */
   async #loadValue<V>(key: string, options: CallOptions | undefined): Promise<V | undefined> {
     return deepFreeze(decodeRecord(await this.#load(key, options))) as V | undefined;
   }
@@ -254,14 +254,13 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     }
   }
 
-  /** The caller waits no more. Returns false when it did not wait before. */
+  /** Removes a pending read and clears its timeout. Returns false if the read was no longer pending. */
   #removePending(pending: PendingRead): boolean {
     this.#host.alarms.clear(pending);
     return this.#pendingReads.delete(pending);
   }
 }
 
-/** @throws ConcordError INVALID */
 function parseSizeLimits(options: NearCacheOptions | undefined) {
   const { lines, bytes } = checkOptions(CACHE_OPTIONS.nearCache.check(options));
   const sizes = { lines, bytes };
@@ -271,7 +270,7 @@ function parseSizeLimits(options: NearCacheOptions | undefined) {
   return sizes;
 }
 
-/** The value of a line. It is decoded once, and all readers share it. */
+/** Returns a cache line's value, which is decoded once and shared by all readers unless it has mutable parts. */
 function sharedValueOf(line: CacheLine): unknown {
   if (line.decodedFrom !== line.safe) {
     const value = deepFreeze(decodeRecord(line.safe));
@@ -291,7 +290,7 @@ function hasMutableParts(value: unknown): boolean {
   return types.isDate(value) || types.isMap(value) || Object.values(value).some(hasMutableParts);
 }
 
-/** Freezes a value, so that no reader can change it for others. Bytes cannot be frozen. */
+/** Freezes a value recursively, so that no reader can change it for others. Buffers cannot be frozen. */
 function deepFreeze(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return value;
   for (const child of Object.values(value)) deepFreeze(child);

@@ -11,7 +11,7 @@ const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
 const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration', 'expiresIn', 'expireAt', 'maxAge'];
 const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
 const CONDITION_ALIASES = { version: 'ifVersion', condition: 'ifVersion', ifMatch: 'ifVersion' };
-/** `cas` and `update` have a condition of their own. */
+/** `cas` and `update` set their own write condition, so they do not accept `ifVersion`. */
 const UPDATE_ALIASES = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion' };
 const SET_ALIASES = {
   ...EXPIRY_ALIASES,
@@ -22,7 +22,7 @@ const SET_ALIASES = {
   KEEPTTL: 'update()',
 };
 
-/** `entry` and the calls for many keys share the names of the call for one key, to which they pass their options. */
+/** `entry` and the multi-key calls have no item here, because they pass their options to a single-key call. */
 export const CACHE_OPTIONS = {
   get: callOptionNames('cache.get'),
   set: new OptionNames('cache.set', SET_KEYS, SET_ALIASES),

@@ -1,18 +1,17 @@
-/** Which line has to make room for another: the one used longest ago, or the one that SIEVE chooses. */
+/** The eviction policies of a cache: LRU and SIEVE. */
 import type { CacheLine } from './line.js';
 
-/** Knows all lines that are held, and chooses which has to go. */
 export interface EvictionPolicy<R> {
   readonly size: number;
   add(line: CacheLine<R>): void;
-  /** The line was used. Every hit takes this path. */
+  /** Records a use of the cache line. This is on the hot path of every cache hit. */
   touch(line: CacheLine<R>): void;
   remove(line: CacheLine<R>): void;
-  /** The line that has to go next. */
+  /** Returns the cache line to evict next. */
   victim(): CacheLine<R> | undefined;
 }
 
-/** A list of lines, linked through the lines themselves: the newest first. */
+/** An intrusive doubly linked list of cache lines, newest first. */
 class LineList<R> {
   size = 0;
   newest: CacheLine<R> | undefined;
@@ -41,7 +40,6 @@ class LineList<R> {
   }
 }
 
-/** Exact LRU. */
 export class LruPolicy<R> extends LineList<R> implements EvictionPolicy<R> {
   touch(line: CacheLine<R>): void {
     if (this.newest === line || !line.isListed) return;
@@ -55,8 +53,8 @@ export class LruPolicy<R> extends LineList<R> implements EvictionPolicy<R> {
 }
 
 /**
- * SIEVE (Zhang and others, NSDI 2024): a hit leaves a mark and moves nothing. A hand goes from old to new, takes marks away, and stops at the
- * first line without one. So a line that is read once goes soon, and a line that is read again stays.
+ * SIEVE (Zhang et al., NSDI 2024). A hit only sets a flag. A hand moves from old to new cache lines, clears the flags,
+ * and evicts the first without one. A key that is read only once is thus evicted soon, and a key that is reread stays.
  */
 export class SievePolicy<R> extends LineList<R> implements EvictionPolicy<R> {
   #hand: CacheLine<R> | undefined;

@@ -1,4 +1,4 @@
-/** The caches of the nodes as programs use them: each call asks the cache of one node. */
+/** Implements `cluster.cache()`, which sends each call to the cache of one node. */
 
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { routeOperation } from '../../groups.js';
@@ -26,22 +26,20 @@ import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOption
 import { type StoredValue, UpdateBatcher, type UpdateTarget } from './updates.js';
 import { decodeCacheValue, encodeCacheValue, withDecodedValue } from './wire.js';
 
-/** The reads of the near cache. They are used while the program listens to changes. */
+/** The near cache's read methods, which `cluster.cache()` uses while it has `onInvalidate` listeners. */
 export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
 
 export class RemoteCache<T> implements Cache<T> {
   readonly #connection: ClusterConnection;
   readonly #near: () => NearReads<T>;
   readonly #updates: UpdateBatcher;
-  /** Names this client to the caches that it writes to; 0 before it has written. */
+  /** A random ID with which node caches deduplicate this client's writes. 0 before the first write. */
   #writerId = 0;
   #lastSequence = 0;
-  /** Numbers of the writes that are not answered yet, in order. */
+  /** Sequence numbers of the writes that have no response yet, in ascending order. */
   readonly #pendingWrites = new Set<number>();
-  /** How many listeners want to hear of changes. */
   #listenerCount = 0;
 
-  /** `near`: returns the reads of the near cache. */
   constructor(connection: ClusterConnection, near: () => NearReads<T>) {
     this.#connection = connection;
     this.#near = near;
@@ -104,7 +102,7 @@ export class RemoteCache<T> implements Cache<T> {
 
   keys(prefix = '', options?: KeysOptions): AsyncIterable<string> {
     const probe = new KeyProbe(this.#connection, (key, resolved, flags) => this.#readAtNode(key, resolved, flags));
-    // The shard has checked the fence when it listed the keys.
+    // The probe needs no fencing token, because the shard checked the token when it listed the keys.
     const filterExisting = (keys: readonly string[]) => probe.filterExisting(keys, this.#connection.checkCall(options));
     return listKeys(this.#connection, prefix, options, filterExisting);
   }
@@ -120,17 +118,16 @@ export class RemoteCache<T> implements Cache<T> {
     };
   }
 
-  /** The client is closing. */
   closing(): void {
     this.#updates.close();
   }
 
-  /** While the program listens to changes, it has to hold the lines that it reads. */
+  /** Invalidation listeners only work for keys that the client holds, so reads then go through the near cache. */
   #usesNearCache(options: CallOptions | undefined): boolean {
     return this.#listenerCount > 0 && !options?.node && options?.fence === undefined;
   }
 
-  /** `condition`: replaces `ifVersion`. */
+  /** If `condition` is set, it replaces the `ifVersion` option. */
   async #write(
     key: string,
     value: () => Buffer | null,
@@ -154,7 +151,7 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   #read(key: string, resolved: ResolvedOptions): Promise<CallResponse> {
-    // A group promises to refuse smaller tokens from now on, and only an entry of the log can promise that.
+    // A fenced read goes through the Raft log, because only a log entry can make the shard reject older tokens later.
     if (resolved.fence === '') return this.#readAtNode(key, resolved, 0);
     return this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(resolved), fullResponse);
   }
@@ -197,7 +194,7 @@ export class RemoteCache<T> implements Cache<T> {
         try {
           return await this.#send(key, 'line.update', [value, version], durability, resolved);
         } catch (error) {
-          // Release 0.2.0 has no `line.update`, and its node cache rejects the argument as INVALID.
+          // Release 0.2.0 has no `line.update`, and its node cache rejects that operation's argument as INVALID.
           if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
         }
         const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.timers.now()) });
@@ -206,10 +203,10 @@ export class RemoteCache<T> implements Cache<T> {
     };
   }
 
-  /** The time until the key expires, ms; 0 for never. */
+  /** Returns the time until the key expires, in ms, or 0 if it never expires. */
   async #timeLeft(key: string, resolved: () => ResolvedOptions): Promise<number> {
     const options = () => toCallOptions({ ...resolved(), onReceipt: undefined });
-    // A read through the log makes the owner write back, so that the row has the current expiry.
+    // A read through the Raft log makes the owning cache flush, so that the shard has the key's current expiry.
     await this.#connection.runAt(this.#shardFor(key), 'line.read', [], options(), fullResponse);
     const line = await this.#connection.readAt(
       this.#shardFor(key),
@@ -222,7 +219,7 @@ export class RemoteCache<T> implements Cache<T> {
     return left_ms;
   }
 
-  /** Has the cache of a node do the write. Without an answer it is sent again, to the same process only: that does it once. */
+  /** Writes through a node's cache. A retry goes only to the same node process, which deduplicates the write. */
   #writeInMemory(key: string, change: Buffer, resolved: ResolvedOptions): Promise<CallResponse> {
     const { random } = this.#connection;
     this.#writerId ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
@@ -245,7 +242,7 @@ export class RemoteCache<T> implements Cache<T> {
       .finally(() => this.#pendingWrites.delete(number));
   }
 
-  /** No write up to this number is sent again. */
+  /** The highest sequence number up to which no write will be retried. */
   #confirmedSequence(): number {
     const [oldest = this.#lastSequence + 1] = this.#pendingWrites;
     return oldest - 1;
@@ -256,7 +253,7 @@ export class RemoteCache<T> implements Cache<T> {
   }
 }
 
-/** Checks a list of keys. A text is iterable too, but its letters are not meant. @throws ConcordError INVALID */
+/** Rejects a string, which would otherwise be iterated as characters. @throws ConcordError INVALID */
 export function checkKeys(keys: Iterable<string>): Iterable<string> {
   return isIterableObject(keys)
     ? keys
@@ -267,7 +264,6 @@ function isIterableObject(value: unknown): boolean {
   return typeof value === 'object' && value !== null && Symbol.iterator in value;
 }
 
-/** The options that all writes have. @throws ConcordError INVALID */
 function parseWriteOptions(options: WriteOptions | undefined): {
   durability: Durability;
   expire_ms: number | undefined;
@@ -281,7 +277,6 @@ function parseWriteOptions(options: WriteOptions | undefined): {
   return { durability, expire_ms };
 }
 
-/** The options that result in these terms. */
 function toCallOptions({ timeout_ms, signal, node, fence, onReceipt, tracer }: ResolvedOptions): CallOptions {
   return { timeout_ms, signal, node, fence: fence || undefined, onReceipt, trace: tracer as unknown } as CallOptions;
 }
@@ -305,7 +300,7 @@ function decodeEntry<V>(response: CallResponse): CacheEntry<V> | undefined {
   return { value: decodeCacheValue(value) as V, version, state, source, node: response.node };
 }
 
-/** The answer to a write. A shard tells only the version. */
+/** Decodes the response to a cache write. A shard returns only the version; a node's cache also returns the state. */
 function decodeWriteResult({ value, node }: CallResponse): WriteResult {
   const [version, state] = Array.isArray(value) ? (value as [unknown, WriteResult['state'] | undefined]) : [];
   if (typeof version === 'number')

@@ -1,15 +1,14 @@
-/** The room of a cache: how many lines it holds, how many bytes they take, and which line has to go when there are too many. */
+/** Tracks the number and size of a cache's lines, and selects the cache line to evict when a limit is exceeded. */
 import type { EvictionPolicyName } from './actions.js';
 import type { CacheLine } from './line.js';
 import { type EvictionPolicy, LruPolicy, SievePolicy } from './policy.js';
 
-/** Bytes that a line takes besides its key and value, roughly. */
+/** Approximate memory that a cache line uses in addition to its key and value. */
 const LINE_OVERHEAD_BYTES = 300;
 
 export class CacheCapacity<R> {
   lines_max: number;
   bytes_max: number;
-  /** Chooses the line that has to go. */
   #policyName: EvictionPolicyName;
   #policy: EvictionPolicy<R>;
   #bytes = 0;
@@ -25,12 +24,12 @@ export class CacheCapacity<R> {
     return this.#policyName;
   }
 
-  /** Bytes of all keys and values, roughly. */
+  /** Approximate total size of the cached keys and values. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Changes the policy. The lines keep their order. */
+  /** Switches the eviction policy, and preserves the eviction order of the cache lines. */
   set policy(name: EvictionPolicyName) {
     this.#policyName = name;
     const previous = this.#policy;
@@ -46,24 +45,22 @@ export class CacheCapacity<R> {
     this.#bytes += sizeOf(line);
   }
 
-  /** A line takes no room any more. */
   remove(line: CacheLine<R>): void {
     if (!line.isListed) return;
     this.#policy.remove(line);
     this.#bytes -= sizeOf(line);
   }
 
-  /** A line was used. */
   touch(line: CacheLine<R>): void {
     if (line.isListed) this.#policy.touch(line);
   }
 
-  /** A line is about to get another value. */
+  /** Updates the byte count. Must be called before `value` replaces the cache line's current value. */
   accountForValue(line: CacheLine<R>, value: Buffer | null): void {
     if (line.isListed) this.#bytes += bytesOf(value) - bytesOf(line.newest.value);
   }
 
-  /** The line that has to go; undefined while there is room for all. */
+  /** Returns the cache line to evict next, or undefined if the cache is within its limits. */
   nextToEvict(): CacheLine<R> | undefined {
     const isOverLimit = this.#policy.size > this.lines_max || this.#bytes > this.bytes_max;
     return isOverLimit ? this.#policy.victim() : undefined;

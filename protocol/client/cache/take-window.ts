@@ -1,19 +1,19 @@
 /**
- * Limits a cache's `line.take` commands in flight to one shard. A take is pending while another cache has the line,
- * and a shard rejects a session's pending commands with WAIT_LIMIT above `window_max`.
+ * Limits a cache's `line.take` commands in flight to one shard. Such a command stays pending while another cache has
+ * the key, and a shard rejects a session's commands with WAIT_LIMIT once more than `window_max` are pending.
  */
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../alarms.js';
 import { LIMITS } from '../../limits.js';
 
-/** The other half is for outcomes that have arrived: the shard counts them as pending until they are confirmed. */
+/** Half of the shard's limit, because the shard also counts completed commands until the client confirms them. */
 const IN_FLIGHT_MAX = LIMITS.window_max / 2;
-/** The pause after WAIT_LIMIT. It is long enough for the lane to confirm the outcomes that have arrived. */
+/** The backoff after WAIT_LIMIT: long enough for the client to confirm the responses that have arrived. */
 const BACKOFF_MS = 25;
 
 export class TakeWindow {
   readonly #alarms: TimerHeap;
   readonly #backoffTimer = new CallbackTimer(() => this.#sendQueued());
-  /** Two stacks make a FIFO queue with constant time per take. `#next` has the oldest take last. */
+  /** Two stacks form a FIFO queue with amortized constant time. `#outgoing` has the oldest request last. */
   #incoming: (() => void)[] = [];
   #outgoing: (() => void)[] = [];
   #inFlight = 0;
@@ -22,25 +22,25 @@ export class TakeWindow {
     this.#alarms = alarms;
   }
 
-  /** Calls `send` once there is room. The caller must then call `answered` or `forget` once. */
+  /** Calls `send` once a slot is free. The caller must then call either `onResponse` or `releaseSlot`, once. */
   add(send: () => void): void {
     this.#incoming.push(send);
     this.#sendQueued();
   }
 
-  /** `isShardFull`: the shard rejected the take with WAIT_LIMIT. */
+  /** `isShardFull` is true if the shard rejected the request with WAIT_LIMIT. */
   onResponse(isShardFull: boolean): void {
     this.#inFlight--;
     if (isShardFull && this.#backoffTimer.slot === UNSET_SLOT) this.#alarms.set(this.#backoffTimer, BACKOFF_MS);
     this.#sendQueued();
   }
 
-  /** Frees the place of a take that ended with its session, and sends no other take. */
+  /** Frees the slot of a request that ended with its session, without sending a queued request. */
   releaseSlot(): void {
     this.#inFlight--;
   }
 
-  /** Drops the takes that have not been sent. */
+  /** Discards the queued requests. */
   stop(): void {
     this.#incoming = [];
     this.#outgoing = [];

@@ -1,13 +1,14 @@
-/** What a cache does with a line in each state: the controller follows this table, and node/docs/design/cache.md shows it. */
+/** The MESI transition table that the cache controller follows. node/docs/design/cache.md also displays it. */
 import type { LineEvent, LineState } from '../../services/cache.js';
 
 /**
- * take_s, take_x: ask the shard for a copy, or for the only one. hit: answer from memory. change: do it in memory. remember: the grant that is
- * recalled may still be on its way. give: hand it back, with the value if the row lacks it. write_back: tell the row the value.
+ * What a cache does on an event. `take_s`, `take_x`: request a shared copy or ownership from the shard. `hit`,
+ * `change`: read or write in memory. `remember`: store a recall whose grant may still be in flight. `give`: relinquish
+ * the cache line, with its value if the shard lacks it. `write_back`: flush the value to the shard.
  */
 export type TransitionAction = 'take_s' | 'take_x' | 'hit' | 'change' | 'remember' | 'give' | 'write_back' | 'nothing';
 
-/** What is done, and the states that the line can be in afterwards. */
+/** The action for an event, and the states that the cache line can have afterwards. */
 export interface LineTransition {
   readonly does: TransitionAction;
   readonly to: readonly LineState[];

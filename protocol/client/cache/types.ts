@@ -31,10 +31,7 @@ export interface WriteOptions extends CallOptions {
 
 /** Options of `cache.keys()`. */
 export interface KeysOptions extends CallOptions {
-  /**
-   * Lists only keys that sort after this key. Pass the last key of a page to get the next page. Default: start at the
-   * first key.
-   */
+  /** Lists only keys that sort after this key, such as the last key of a page. Default: start at the first key. */
   readonly after?: string;
   /**
    * Allows a partial listing. If a shard cannot list all of its keys within `timeout_ms`, this function is called once
@@ -47,9 +44,7 @@ export interface KeysOptions extends CallOptions {
 export interface CacheEntry<T> {
   /** The key's value. */
   readonly value: T;
-  /**
-   * The key's version, for use with `ifVersion`. It increases with every write, even if the key was deleted in between.
-   */
+  /** The key's version, for `ifVersion`. It increases with every write, even if the key was deleted in between. */
   readonly version: number;
   /**
    * The state of the key's cache line in the cache that responded. `M` (modified): newer than the Raft log. `E`
@@ -117,15 +112,9 @@ export interface Cache<T = unknown> {
    * timeout, so the result is not a snapshot.
    */
   getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>>;
-  /**
-   * Sets several keys. Each key is written separately with its own timeout, so if the call fails, some keys may have
-   * been written.
-   */
+  /** Sets several keys, each separately and with its own timeout. If the call fails, some may have been written. */
   setMany(entries: Iterable<readonly [key: string, value: T]>, options?: WriteOptions): Promise<void>;
-  /**
-   * Deletes several keys. Each key is deleted separately with its own timeout, so if the call fails, some keys may have
-   * been deleted.
-   */
+  /** Deletes several keys, each separately and with its own timeout. If the call fails, some may have been deleted. */
   deleteMany(keys: Iterable<string>, options?: Omit<WriteOptions, 'expire_ms'>): Promise<void>;
   /**
    * Lists the keys that start with `prefix`, in sorted order, for use with `for await`. Without a prefix, it lists all

@@ -13,13 +13,13 @@ import type { CallResponse } from '../session/types.js';
 import type { Durability } from './types.js';
 import { decodeCacheValue, encodeCacheValue, withDecodedValue } from './wire.js';
 
-/** Limits of one batch. They bound how long its functions block the event loop, and what a conflict wastes. */
+/** Limits of one batch of updates. They bound how long it blocks the event loop, and the work lost in a conflict. */
 const BATCH_CALLS_MAX = 1000;
 const BATCH_BYTES_MAX = 4 << 20;
 /** The backoff is random, up to a multiple of the time that the failed attempt took. */
 const BACKOFF_FACTOR_MAX = 4;
 const BACKOFF_MS_MAX = 250;
-/** How soon a call that has timed out checks again whether its request has ended. */
+/** How soon an `update` call that has timed out checks again whether its request in flight has ended. */
 const RECHECK_DELAY_MS = 10;
 
 /** A key's stored bytes and version: null and 0 if the key does not exist. */
@@ -28,7 +28,7 @@ export interface StoredValue {
   readonly version: number;
 }
 
-/** Reads and writes one key, with the durability of the calls. */
+/** Reads and writes one key, with the durability that the `update` calls have requested. */
 export interface UpdateTarget {
   read(options: ResolvedOptions): Promise<StoredValue>;
   /** Keeps the key's expiry if `expire_ms` is undefined. @throws ConcordError CONFLICT, with the stored bytes */
@@ -41,31 +41,29 @@ export interface UpdateRequest {
   readonly options: ResolvedOptions;
 }
 
-/** What updates need of the client's connection. */
 interface UpdateEnv {
   readonly timers: TimerHeap;
   readonly random: Random;
 }
 
-/** One call, from its start until its promise is settled. */
+/** One `update` call whose promise is not settled yet. */
 interface UpdateCall extends UpdateRequest {
-  /** Monotonic ms. */
+  /** Monotonic time. */
   readonly deadline_ms: number;
   /** True while a write with this call's result is in flight. */
   isWriting: boolean;
-  /** The last error that made this call retry. */
   retryCause: ConcordError | undefined;
   resolve(value: unknown): void;
   reject(error: unknown): void;
 }
 
-/** The result of running the functions of a batch. */
+/** The result of running the update functions of one batch. */
 interface BatchResult {
-  /** The bytes to write; undefined if no function returned a value. */
+  /** The bytes to write, or undefined if no update function returned a value. */
   value: Buffer | undefined;
   expire_ms: number | undefined;
   readonly results: Map<UpdateCall, unknown>;
-  /** Errors of functions that got another function's result. They count only if that result is stored. */
+  /** Errors of update functions whose input was an earlier function's result. Reported only if the write succeeds. */
   readonly errors: Map<UpdateCall, unknown>;
 }
 
@@ -82,7 +80,7 @@ export class UpdateBatcher {
   run(key: string, durability: Durability, request: UpdateRequest): Promise<unknown> {
     const { node, fence, signal } = request.options;
     if (signal?.aborted === true) return Promise.reject(abandonedQueryError('CANCELLED', true));
-    // Calls that take different routes have separate queues, so that an unreachable node delays only its own callers.
+    // Each route has its own queue, so that an unreachable node delays only the calls that are addressed to it.
     const route = JSON.stringify([key, durability, node, fence]);
     let queue = this.#queues.get(route);
     if (queue === undefined) {
@@ -93,13 +91,13 @@ export class UpdateBatcher {
     return queue.add(request);
   }
 
-  /** The client is closing, and its alarms will stop. Ends every backoff, so that the calls fail with CLOSED. */
+  /** Ends every backoff, because a closing client's timers stop. The pending calls then fail with CLOSED. */
   close(): void {
     for (const queue of this.#queues.values()) queue.close();
   }
 }
 
-/** The unsettled calls for one key and route, oldest first. */
+/** The pending `update` calls for one key and route, oldest first. */
 class UpdateQueue {
   readonly #connection: UpdateEnv;
   readonly #key: string;
@@ -109,7 +107,7 @@ class UpdateQueue {
   #batch = new Set<UpdateCall>();
   #deadline_ms = 0;
   #requestAbort: AbortController | undefined;
-  /** Consecutive attempts that were rejected. */
+  /** The number of consecutive attempts that were rejected. */
   #retries = 0;
   #endBackoff: (() => void) | undefined;
   #isClosed = false;
@@ -128,7 +126,7 @@ class UpdateQueue {
         if (!this.#calls.delete(call)) return;
         timers.clear(timeout);
         unlisten();
-        // The next batch must not wait for a request that has no caller left.
+        // Abort the request if all its callers are gone, so that the next batch does not wait for it.
         if (this.#batch.delete(call) && this.#batch.size === 0) this.#requestAbort?.abort();
         settle(outcome);
       };
@@ -141,7 +139,7 @@ class UpdateQueue {
         reject: withCleanup(createRejecter(resolve)),
       };
       const timeout = new CallbackTimer(() => {
-        // A request with the same deadline is about to fail, and its error names the cause.
+        // If the request in flight has the same deadline, wait for it to fail, because its error names the cause.
         const endsWithRequest = this.#batch.has(call) && call.deadline_ms >= this.#deadline_ms;
         if (endsWithRequest) timers.set(timeout, RECHECK_DELAY_MS);
         else call.reject(this.#timeoutError(call));
@@ -155,18 +153,18 @@ class UpdateQueue {
   /** Runs attempts until no call is left, and then calls `done` synchronously. Never rejects. */
   async drain(done: () => void): Promise<void> {
     const { timers } = this.#connection;
-    // Calls that the program makes in the same tick join the first batch.
+    // Yield once, so that all calls that the application makes in the same tick join the first batch.
     await undefined;
     while (this.#calls.size > 0) {
       const started_ms = timers.now();
       this.#beginBatch(started_ms);
       try {
-        // The cache that reports a conflict has just acquired the line, so an immediate retry has the best chance.
+        // The cache that reports a conflict has just acquired the key, so an immediate retry has the best chance.
         const conflicting = this.#batch.size === 0 ? undefined : await this.#attempt(undefined);
         if (conflicting !== undefined && this.#retries > 1) await this.#attempt(conflicting);
       } catch (error) {
         this.#requestAbort = undefined;
-        // Updates of many other keys can fill the session's limit of pending commands for a moment.
+        // Updates of many other keys can briefly exhaust the session's limit of pending commands.
         if (error instanceof ConcordError && error.code === 'WAIT_LIMIT') this.#markForRetry(error);
         else for (const call of [...this.#batch]) call.reject(error);
       }
@@ -183,7 +181,7 @@ class UpdateQueue {
   }
 
   #beginBatch(now_ms: number): void {
-    // A long batch always loses against a fast writer, so it shrinks while the conflicts continue.
+    // A large batch always loses against a fast writer, so the batch shrinks while the conflicts continue.
     const size = Math.max(1, Math.floor(Math.min(BATCH_CALLS_MAX, this.#calls.size) / 2 ** (this.#retries >> 1)));
     this.#deadline_ms = 0;
     let first: UpdateCall | undefined;
@@ -193,7 +191,7 @@ class UpdateQueue {
         continue;
       }
       first ??= call;
-      // A request belongs to at most one trace.
+      // A request belongs to at most one trace, so a call with a different trace ends the batch.
       if (this.#batch.size === size || call.options.tracer !== first.options.tracer) break;
       this.#batch.add(call);
       this.#deadline_ms = Math.max(this.#deadline_ms, call.deadline_ms);
@@ -205,7 +203,7 @@ class UpdateQueue {
     if (this.#batch.size === 0) return undefined;
     const stored = known ?? (await this.#target.read(this.#requestOptions()));
     const { value, expire_ms, results, errors } = this.#apply(stored.value);
-    // The other calls have no part in this write, so its failure must not reject them.
+    // Remove the calls that contributed no result, because a failure of this write must not reject them.
     for (const call of this.#batch) if (!results.has(call)) this.#batch.delete(call);
     if (value === undefined || this.#batch.size === 0) return undefined;
     try {
@@ -223,7 +221,7 @@ class UpdateQueue {
     return undefined;
   }
 
-  /** The attempt had no effect, so the calls of the batch stay in the queue. */
+  /** Records an attempt that had no effect. The calls of the batch stay queued for a retry. */
   #markForRetry(cause: ConcordError): void {
     this.#retries++;
     for (const call of this.#batch) {
@@ -242,12 +240,12 @@ class UpdateQueue {
         continue;
       }
       try {
-        // Each function gets its own copy, so that it cannot modify the result of an earlier call.
+        // Each update function gets its own decoded copy, so that it cannot modify the result of an earlier call.
         const result = call.change(decodeCacheValue(applied.value ?? stored) as never);
-        // `bytesOf` rejects a promise. A rejection of that promise must not also crash the process.
+        // `encodeCacheValue` throws for a promise. If that promise rejects later, it must not also crash the process.
         if (result instanceof Promise) result.catch(() => {});
         const value = encodeCacheValue(result);
-        // The function can abort its own signal.
+        // The update function may have cancelled this call by aborting the call's signal.
         if (!this.#calls.has(call)) continue;
         bytes += value.length;
         applied.value = value;
@@ -262,7 +260,7 @@ class UpdateQueue {
     return applied;
   }
 
-  /** The terms of the next request. It lasts as long as any call of the batch waits for it. */
+  /** Builds the options of the next request, which lasts as long as any call of the batch is waiting for it. */
   #requestOptions(): ResolvedOptions {
     const calls = [...this.#batch];
     const { options } = calls[0] as UpdateCall;

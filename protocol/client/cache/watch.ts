@@ -1,4 +1,4 @@
-/** Recalls from one shard. The cache asks the leader of the shard once, and the leader goes on telling on the same connection. */
+/** Subscribes a cache to one shard's recalls. After one request, the leader pushes recalls on the same connection. */
 import { CallbackTimer } from '../../alarms.js';
 import { encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
@@ -7,7 +7,6 @@ import { type Queries, Query } from '../session/ask.js';
 import { decodeReply } from '../session/treatment.js';
 import { decodeRecallNotice, LINE_OPERATIONS, type RecallNotice } from './wire.js';
 
-/** Time for one attempt to ask, ms. */
 const SUBSCRIBE_TIMEOUT_MS = 2000;
 
 export class RecallWatch {
@@ -16,7 +15,7 @@ export class RecallWatch {
   readonly #onRecalls: (recalls: RecallNotice) => void;
   readonly #retryTimer = new CallbackTimer(() => this.ensureSubscribed());
   #session = 0;
-  /** The link to the leader that tells, and its epoch; undefined while no leader surely tells. */
+  /** The link to the leader that pushes recalls, and its epoch. Undefined while no subscription is confirmed. */
   #link: Link | undefined;
   #epoch = 0;
   #isSubscribing = false;
@@ -27,19 +26,17 @@ export class RecallWatch {
     this.#onRecalls = onRecalls;
   }
 
-  /** Watches for this session from now on. */
   start(session: number): void {
     this.#session = session;
     this.#link = undefined;
     this.ensureSubscribed();
   }
 
-  /** The connection is lost, and maybe the last recalls on it. */
+  /** Invalidates the subscription if it used `link`, because the latest recalls may have been lost. */
   onLinkDown(link: Link): void {
     if (link === this.#link) this.#link = undefined;
   }
 
-  /** Asks the present leader, unless it tells already. */
   ensureSubscribed(): void {
     const { links, timers } = this.#queries;
     if (this.#isSubscribing || this.#session === 0) return;
@@ -82,7 +79,7 @@ export class RecallWatch {
           this.#link = link;
           this.#epoch = epoch;
           if (session === this.#session) this.#onRecalls(decodeRecallNotice(value));
-          // Another session has begun meanwhile.
+          // A new session began while the request was in flight, so subscribe again.
           else this.#link = undefined;
           this.ensureSubscribed();
         },

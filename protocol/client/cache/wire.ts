@@ -1,4 +1,4 @@
-/** How messages between a cache and the shards are encoded. */
+/** Encodes and decodes the messages between a cache and the shards. */
 import { decodeBody } from '../../body-value.js';
 import { decode, encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
@@ -10,7 +10,6 @@ import type { CacheWrite, LineRecord } from './line.js';
 
 const { operations } = CACHE_SERVICE;
 
-/** Numbers of the operations on lines. */
 export const LINE_OPERATIONS = {
   take: operations['line.take'].number,
   give: operations['line.give'].number,
@@ -24,7 +23,7 @@ export function encodeTake(mode: TakeMode, backup: number): Buffer {
   return encode([TAKE_MODE[mode], backup]);
 }
 
-/** The lines that one command gives back. For a value that expires it tells the time that is left now. */
+/** Encodes the argument of `line.give`. Each expiry is sent as the time that remains at `now_ms`. */
 export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer {
   return encode(
     gives.map(({ key, grant, keep, backup, record }) => [
@@ -37,41 +36,41 @@ export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer
   );
 }
 
-/** A `record` of the protocol. An expired value is sent as deleted, because a remaining time of 0 means "never". */
+/** Builds a wire `record`. An expired value is sent as deleted, because a remaining time of 0 means "never". */
 function toWireRecord(record: LineRecord, now_ms: number): unknown[] {
   const { value, version, until_ms, latest_ms } = record;
   if (now_ms >= (latest_ms ?? until_ms)) return [null, version, 0, []];
   return [value, version, timeLeft(record, now_ms), latest_ms === undefined ? [] : [SAME_EXPIRY]];
 }
 
-/** Time until a record expires, ms; 0: never. So a record that has expired already gets 1. */
+/** Time until a record expires, in ms. Because 0 means "never", the result for an expired record is 1. */
 function timeLeft(record: LineRecord, now_ms: number): number {
   const until_ms = record.latest_ms ?? record.until_ms;
   if (until_ms === Number.POSITIVE_INFINITY) return 0;
-  // Times are no whole numbers. The greatest one that messages can carry may have become a little greater.
+  // Times are floating-point, so rounding can push the result above the maximum that a message can carry.
   return Math.min(Math.max(1, Math.ceil(until_ms - now_ms)), Number.MAX_SAFE_INTEGER);
 }
 
-/** @throws ConcordError INTERNAL when it is no grant */
+/** @throws ConcordError INTERNAL if the response is malformed */
 export function decodeGrant(response: unknown): LineGrant {
   const [grant, state, record, backup] = checkResponse('line.take', response);
   const [value, version, expire_left_ms] = record;
   return { grant, state: state === HOLD_STATE.E ? 'E' : 'S', value: unpooled(value), version, expire_left_ms, backup };
 }
 
-/** Which of the lines were given. @throws ConcordError INTERNAL */
+/** Returns whether the shard accepted each cache line. @throws ConcordError INTERNAL */
 export function decodeGiveResponse(response: unknown): readonly boolean[] {
   return checkResponse('line.give', response);
 }
 
-/** A record for a backup: [value, version, time left in ms or 0]. */
+/** Encodes a write for a backup replica as [value, version, ms until expiry or 0]. */
 export function encodeBackupRecord(record: LineRecord, now_ms: number): Buffer {
   return encode([record.value, record.version, timeLeft(record, now_ms)]);
 }
 
 const BACKUP_RECORD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53);
 
-/** The record that another node has sent; undefined when it cannot be read. */
+/** Decodes a write that another node has sent to this backup replica. Returns undefined if it is malformed. */
 export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord | undefined {
   try {
     const [value, version, left_ms] = BACKUP_RECORD.check(decode(encoded));
@@ -83,12 +82,12 @@ export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord 
 
 type KeyedRecords = readonly (readonly [key: string, record: LineRecord])[];
 
-/** The records that a backup has of an owner whose session has ended. */
+/** Encodes the argument of `line.recover`: a backup replica's records of an owner whose session has ended. */
 export function encodeRecover(owner: number, isLast: boolean, records: KeyedRecords, now_ms: number): Buffer {
   return encode([owner, isLast, toWireRows(records, now_ms)]);
 }
 
-/** The records that a backup has of an owner that may live. */
+/** Encodes the argument of `line.save`: a backup replica's records of an owner that may still be running. */
 export function encodeSave(owner: number, records: KeyedRecords, now_ms: number): Buffer {
   return encode([owner, toWireRows(records, now_ms)]);
 }
@@ -97,7 +96,7 @@ function toWireRows(records: KeyedRecords, now_ms: number): unknown[] {
   return records.map(([key, record]) => [key, toWireRecord(record, now_ms)]);
 }
 
-/** Recalls and orphans, as `line.watch` and `recalls` tell them. */
+/** The cache lines that a shard recalls from a cache, and those that the cache must recover as backup replica. */
 export interface RecallNotice {
   readonly recalls: readonly (readonly [key: string, grant: number, keep: number])[];
   readonly orphans: readonly (readonly [owner: number, key: string])[];
@@ -109,7 +108,7 @@ export function decodeRecallNotice(response: unknown): RecallNotice {
   return { recalls, orphans };
 }
 
-/** A write, as the argument of `line.write` or `line.update`. @throws ConcordError BAD_MESSAGE, FieldError */
+/** Decodes the argument of `line.write` or `line.update`. @throws ConcordError BAD_MESSAGE, FieldError */
 export function decodeCacheWrite(encoded: Buffer): CacheWrite {
   const argument = decode(encoded);
   if (Array.isArray(argument) && argument.length === 2) {
@@ -120,7 +119,7 @@ export function decodeCacheWrite(encoded: Buffer): CacheWrite {
   return { value: unpooled(value), expire_ms, condition };
 }
 
-/** The same bytes in memory of their own. Short Buffers share memory, and one that is kept for long would keep all of it. */
+/** Copies bytes that share an allocation, because retaining a small pooled Buffer would retain the whole pool. */
 export function unpooled<B extends Buffer | null>(bytes: B): B | Buffer {
   if (bytes === null || bytes.buffer.byteLength === bytes.length) return bytes;
   const copy = Buffer.allocUnsafeSlow(bytes.length);

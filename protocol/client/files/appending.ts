@@ -1,4 +1,7 @@
-/** Appends bytes to files. The nodes can append a few bytes by themselves. Otherwise the client reads the last chunk and sends it again, with the new bytes. */
+/**
+ * Appends to files. The nodes can append less than one chunk on their own. For more data, the client reads the file's
+ * last chunk and uploads it again, followed by the new bytes.
+ */
 import { ConcordError } from '../../errors.js';
 import { Backoff } from '../links/backoff.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -11,18 +14,18 @@ import { fetchChunk, fetchChunkHashes, fetchChunks } from './stream.js';
 import type { StoredFile } from './types.js';
 import { createResumableHasher, type FileHasher, FileUpload } from './upload.js';
 
-/** Pauses between attempts to append to a file that others write too, ms. */
+/** Backoff between attempts to append to a file that other clients are also writing. */
 const BACKOFF_MIN_MS = 5;
 const BACKOFF_MAX_MS = 500;
 
-/** The file before the new bytes: whole chunks that stay, and the bytes behind them. */
+/** The file before an append: the hashes of its full chunks, the bytes after them, and the hash of the full chunks. */
 interface AppendBase {
   readonly hashes: readonly Buffer[];
   readonly tail: Buffer;
   readonly hasher: FileHasher;
 }
 
-/** New bytes that are on the nodes, but not in the file: another client was faster. They stand in these chunks, behind the first `skipped` bytes. */
+/** An append that lost a race with another client. Its bytes are on the nodes in `hashes`, starting at `offset`. */
 interface ConflictedAppend {
   readonly hashes: readonly Buffer[];
   readonly offset: number;
@@ -33,7 +36,7 @@ export class FileAppender {
   readonly #connection: ClusterConnection;
   readonly #nodes: () => ChunkClient;
   readonly #catalog: FileCatalog;
-  /** By path: calls of this client that append to the same file take turns. */
+  /** One limiter per path, so that this client's appends to the same file run one at a time. */
   readonly #limiters = new Map<string, ConcurrencyLimiter>();
 
   constructor(connection: ClusterConnection, nodes: () => ChunkClient, catalog: FileCatalog) {
@@ -59,7 +62,7 @@ export class FileAppender {
     }
   }
 
-  /** Has the nodes append: only the new bytes travel. Returns null when the nodes cannot do it. */
+  /** Has the nodes append, so that only the new bytes are transferred. Returns null if the nodes cannot do that. */
   async #appendOnNodes(write: FileWrite, data: Buffer): Promise<StoredFile | null> {
     const { path, copies, resolved, total, options } = write;
     const backOff = this.#createBackoff(resolved);
@@ -72,7 +75,7 @@ export class FileAppender {
       try {
         return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, version);
       } catch (error) {
-        // Another client was faster, by way of another node. Append behind its bytes.
+        // On CONFLICT, another client appended first through a different node. Retry after that client's bytes.
         const isConflict = error instanceof ConcordError && error.code === 'CONFLICT';
         const isStale =
           error instanceof ConcordError && error.code === 'RESTAGE' && ++restages < REPLICATE_ATTEMPTS_MAX;
@@ -82,16 +85,16 @@ export class FileAppender {
     }
   }
 
-  /** Sends the last chunk again, with the new bytes. */
+  /** Uploads the file's last chunk again, followed by the new bytes. */
   async #appendByUpload(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
     const { options, total } = write;
     const first = await this.#uploadAndCommit(write, pieces, (bytes) => options.onProgress?.({ bytes, total }));
     if ('path' in first) return first;
-    // All new bytes are on the nodes by now, so this does not hold up other calls for long.
+    // All new bytes are on the nodes by now, so the retry does not block other appends for long.
     return this.#runExclusive(write, () => this.#retryAfterConflict(write, first));
   }
 
-  /** Another client was faster. The new bytes are on the nodes: they are read from there, and go behind the present end of the file. */
+  /** Reads the uploaded bytes back from the nodes, and appends them to the current end of the file. */
   async #retryAfterConflict(write: FileWrite, conflict: ConflictedAppend): Promise<StoredFile> {
     const { timers } = this.#connection;
     const { resolved } = write;
@@ -114,7 +117,7 @@ export class FileAppender {
     const row = await this.#catalog.find(path, 0, options);
     const [version = 0] = row ?? [];
     const { hashes, tail, hasher } = await this.#readBase(row, resolved);
-    // The first bytes that are sent are those of the old end of the file.
+    // The upload starts with the file's existing tail, which does not count as progress.
     const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tail.length));
     const staged = await new FileUpload(this.#nodes(), resolved, hasher, hashes, onSent).send(prepend(tail, pieces));
     try {
@@ -146,7 +149,6 @@ export class FileAppender {
     return { hashes, tail, hasher };
   }
 
-  /** The new bytes, read back from the nodes. */
   async *#readBack({ hashes, offset }: ConflictedAppend, resolved: ChunkOptions): AsyncGenerator<Buffer> {
     let skipBytes = offset;
     for await (const { bytes } of fetchChunks(this.#nodes(), hashes, resolved)) {

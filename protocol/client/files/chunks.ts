@@ -1,4 +1,4 @@
-/** Files as chunks: how the source of a program is read and cut, and how one hash names all of it. */
+/** Opens the source of an upload, splits it into chunks, and computes the root hash that identifies the file. */
 import { createHash } from 'node:crypto';
 import { type BigIntStats, constants, open as openCallback } from 'node:fs';
 import { type FileHandle, open as openHandle, stat } from 'node:fs/promises';
@@ -20,7 +20,7 @@ export function hashChunk(bytes: Buffer): Buffer {
   return createHash('sha256').update(bytes).digest();
 }
 
-/** The hash that names a file: that of its only chunk, or that of its index. The index holds the hashes of all chunks, and is stored as a chunk too. */
+/** A file's root hash is that of its only chunk, or that of its index: an extra chunk that lists all chunk hashes. */
 export function computeRoot(hashes: readonly Buffer[]): { readonly root: Buffer; readonly index: Buffer | null } {
   const [only = hashChunk(Buffer.alloc(0))] = hashes;
   if (hashes.length < 2) return { root: only, index: null };
@@ -28,7 +28,7 @@ export function computeRoot(hashes: readonly Buffer[]): { readonly root: Buffer;
   return { root: hashChunk(index), index };
 }
 
-/** The hashes in the index of a file of `size` bytes. @throws ConcordError INTERNAL when the index has another length */
+/** Splits a file's index into chunk hashes. @throws ConcordError INTERNAL if its length does not match `size` */
 export function parseIndex(index: Buffer, size: number): Buffer[] {
   if (index.length !== Math.ceil(size / CHUNK_BYTES) * HASH_BYTES)
     throw new ConcordError(
@@ -40,18 +40,17 @@ export function parseIndex(index: Buffer, size: number): Buffer[] {
   );
 }
 
-/** A source that is open for reading. */
 export interface UploadSource {
   readonly pieces: AsyncIterable<unknown>;
-  /** How many bytes there are; null when nobody knows. */
+  /** The size of the source in bytes, or null if it is unknown. */
   readonly total: number | null;
-  /** Closes the source, whether it was read to its end or not. */
+  /** Closes the source, whether or not it was read to the end. */
   close(): void;
 }
 
-/** Opens the source of a file. @throws ConcordError INVALID, LOCAL_FILE */
+/** @throws ConcordError INVALID, LOCAL_FILE */
 export async function openSource(source: FileSource): Promise<UploadSource> {
-  // Copy the bytes as they are now: the program may change its buffer.
+  // Copy the bytes now, because the application may modify its buffer during the upload.
   if (types.isUint8Array(source)) return { pieces: yieldOnce(Buffer.from(source)), total: source.length, close() {} };
   if (source instanceof ReadableStream) return openWebStream(source);
   if (typeof source === 'object' && source !== null) {
@@ -73,35 +72,33 @@ async function* yieldOnce(piece: unknown): AsyncGenerator<unknown, void, undefin
   yield piece;
 }
 
-/** A stream that fails before anybody reads it would end the program. Its reader gets the error later. */
+/** An error event before the first read would crash the process. The stream's reader still gets the error later. */
 function suppressErrorEvent(stream: Readable): void {
   stream.on('error', () => {});
 }
 
-/** Ends a stream that was not read to its end. */
 function destroyIfStream(source: object): void {
   if (source instanceof Readable) source.destroy();
 }
 
-/** True for what an HTTP server has received. */
 function isHttpRequest(source: object): source is Readable {
   return (
     source instanceof Readable && 'httpVersion' in source && 'method' in source && typeof source.method === 'string'
   );
 }
 
-/** Its connection carries the response too: what is not read of it is passed over, and the stream is not destroyed. */
+/** The request's socket also carries the response, so closing discards the unread body without destroying it. */
 function openHttpRequest(request: Readable): UploadSource {
   suppressErrorEvent(request);
   const pieces = { [Symbol.asyncIterator]: () => request.iterator({ destroyOnReturn: false }) };
   return { pieces, total: null, close: () => void request.resume() };
 }
 
-/** Opens a web stream by a reader: its iterator cannot be stopped while it waits for the next piece. */
+/** Uses a reader, because a web stream's iterator cannot be stopped while it is waiting for data. */
 function openWebStream(source: ReadableStream<unknown>): UploadSource {
   const reader = source.getReader();
   const next = () => reader.read() as Promise<IteratorResult<unknown>>;
-  // A stream that has failed cannot be cancelled.
+  // `cancel()` rejects if the stream has already failed.
   const close = () => void reader.cancel().catch(() => {});
   return { pieces: { [Symbol.asyncIterator]: () => ({ next }) }, total: null, close };
 }
@@ -140,7 +137,7 @@ async function openNonPipe(file: string): Promise<UploadSource> {
   }
 }
 
-/** The same pieces. @throws ConcordError LOCAL_FILE if the file has changed meanwhile: the pieces would mix two states of it */
+/** Passes `pieces` through. @throws ConcordError LOCAL_FILE if the file changed while it was being read */
 async function* verifyUnchanged(
   file: string,
   handle: FileHandle,
@@ -153,15 +150,15 @@ async function* verifyUnchanged(
     yield piece;
   }
   const after = await handle.stat({ bigint: true });
-  // Files that the kernel makes up have no length.
+  // Virtual files, such as those in /proc, report a size of 0.
   const isComplete = bytesRead === size || size === 0n;
   if (isComplete && after.size === size && after.mtimeNs === mtimeNs) return;
   throw new ConcordError('LOCAL_FILE', `local file ${file} changed during the upload, so nothing was stored`);
 }
 
 /**
- * Opens a named pipe as a socket. To open it as a file would wait until somebody writes to it, in one of the few threads that Node has for files, and until
- * then the program could not end.
+ * Opens a named pipe as a socket. Opening it as a file would block one of Node's few I/O threads until the pipe has a
+ * writer, and the process could not exit until then.
  */
 async function openPipe(file: string): Promise<Readable> {
   const fd = await openFd(file, constants.O_RDONLY | constants.O_NONBLOCK);
@@ -180,7 +177,7 @@ function unreadableError(file: string, error: unknown): ConcordError {
   return new ConcordError('LOCAL_FILE', `cannot read local file ${file}: ${describeSystemError(error)}`);
 }
 
-/** The same pieces, until `signal` is aborted. Then this fails at once, however long the next piece takes. */
+/** Passes `pieces` through until `signal` is aborted, and then fails without waiting for the next piece. */
 export async function* untilAborted(
   signal: AbortSignal,
   pieces: AsyncIterable<unknown>,
@@ -199,14 +196,14 @@ export async function* untilAborted(
     }
   } finally {
     unlisten();
-    // The source may never answer.
+    // Do not await this, because the source may never respond.
     source.return?.().catch(() => {});
   }
 }
 
 /**
- * The same bytes in pieces of one chunk each. Only the last may be shorter, and none is empty. Each has memory of its own: a source may fill the same buffer
- * again and again.
+ * Splits a byte stream into non-empty chunks, of which only the last can be short. Each chunk is a copy, because a
+ * source can reuse its buffer.
  */
 export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGenerator<Buffer, void, undefined> {
   let parts: Buffer[] = [];
@@ -229,7 +226,7 @@ export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGen
   if (length > 0) yield takeChunk();
 }
 
-/** The first chunk of these pieces, empty when there is none, and the chunks behind it. @throws ConcordError CANCELLED */
+/** Returns the first chunk (empty if there is none) and the remaining chunks. @throws ConcordError CANCELLED */
 export async function readFirstChunk(
   pieces: AsyncIterable<unknown>,
   signal: AbortSignal = new AbortController().signal,
@@ -242,7 +239,6 @@ export async function readFirstChunk(
   return { first: next?.value ?? Buffer.alloc(0), remaining: chunks };
 }
 
-/** @throws ConcordError INVALID */
 function toBuffer(piece: unknown): Buffer {
   if (Buffer.isBuffer(piece)) return piece;
   if (typeof piece === 'string') return Buffer.from(piece);

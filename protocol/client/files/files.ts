@@ -1,4 +1,4 @@
-/** The files of a cluster as programs use them. The group `c` keeps the names and versions, the nodes keep the bytes. */
+/** Implements `cluster.files`. The coordination group stores names and versions, and the nodes store the content. */
 
 import { ConcordError } from '../../errors.js';
 import type { FieldError, FieldValue } from '../../fields.js';
@@ -54,13 +54,13 @@ export class RemoteFiles implements Files, ClientService {
 
   async put(path: string, source: FileSource, rawOptions?: PutOptions): Promise<StoredFile> {
     const { pieces, total, close } = await openSource(source);
-    // The source is closed even if the arguments are wrong: an open connection would keep the program alive.
+    // Close the source even if the arguments are invalid, because an open connection would keep the process alive.
     try {
       const options = checkOptions(FILE_OPTIONS.put.check(rawOptions));
       const write = this.#prepareWrite(path, options, total);
       const { ifVersion, onProgress } = options;
       if (total !== null && total > limits.file_bytes_max.value) throw fileTooBigError(`${total} bytes`);
-      // Find out what may be wrong before any bytes are sent.
+      // Check that the cluster supports files and that `ifVersion` matches before uploading any bytes.
       let { description } = write;
       if (!this.#catalog.isSupported || ifVersion !== undefined) {
         const [row, previous] = (await this.#catalog.findWithDescription(path, 0, options)) ?? [];
@@ -88,7 +88,7 @@ export class RemoteFiles implements Files, ClientService {
     try {
       const options: PutOptions = checkOptions(FILE_OPTIONS.append.check(rawOptions));
       const write = this.#prepareWrite(path, options, total);
-      // `AppendOptions` has no description, but JavaScript callers can pass one. The part that they omit must be kept.
+      // `AppendOptions` omits `contentType` and `metadata`, but JavaScript callers can pass one. Preserve the other.
       const [, previous] = (write.description && (await this.#catalog.findWithDescription(path, 0, options))) ?? [];
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
     } finally {
@@ -108,7 +108,7 @@ export class RemoteFiles implements Files, ClientService {
       const nodes = this.#chunkClient;
       const hashes = await fetchChunkHashes(nodes, row, { ...resolved, signal });
       const chunks = fetchChunks(nodes, hashes, { ...resolved, signal });
-      // Another version may replace the file while it is being read: have the nodes keep its chunks until the end.
+      // A new version can replace the file during the download, so have the nodes retain these chunks until it ends.
       const release = nodes.retain(hashes, signal);
       if (signal.aborted) release();
       else onAbort(signal, release);
@@ -186,14 +186,13 @@ export class RemoteFiles implements Files, ClientService {
     this.#cachedChunkClient?.close();
   }
 
-  /** @throws ConcordError CLOSED */
   get #chunkClient(): ChunkClient {
     if (this.#cachedChunkClient === undefined) {
       const { env, links, settings } = this.#connection;
-      // Connections that are opened after the client was closed would stay open.
+      // Throw if the client is closed, because connections that are opened now would never be closed.
       this.#connection.checkCall(undefined);
       const clientId = deriveClientId(FILE_CLIENT_PREFIX, settings.clientId);
-      // The full name of the cluster keeps out another cluster of the same name.
+      // Use the cluster's full name, so that a different cluster with the same short name is rejected.
       this.#cachedChunkClient = new ChunkClient(
         env,
         { clientId, cluster: links.buildHello('').cluster },
@@ -250,7 +249,7 @@ function toFileInfo(path: string, row: FileRow, [contentType, metadata]: FileDes
 }
 
 /**
- * The description that the options give, completed from `previous`; undefined if they give neither part.
+ * Returns the content type and metadata, taking an omitted one from `previous`. Undefined if both are omitted.
  * @throws ConcordError INVALID, TOO_BIG
  */
 function mergeDescription(
@@ -269,7 +268,6 @@ function mergeDescription(
   }
 }
 
-/** @throws ConcordError INVALID */
 function metadataEntries(metadata: unknown): [string, unknown][] {
   // Object.entries would also accept a string or a number, and would return nothing for a Map.
   if (typeof metadata !== 'object' || metadata === null || Symbol.iterator in metadata)
@@ -281,7 +279,7 @@ function metadataEntries(metadata: unknown): [string, unknown][] {
   return entries;
 }
 
-/** `DESCRIPTION` reports a single string that is too long as INVALID, which committed entries rely on. */
+/** Throws TOO_BIG for an overlong string. `FILE_DESCRIPTION` must report it as INVALID, for committed log entries. */
 function checkLengths(contentType: unknown, entries: readonly [string, unknown][]): void {
   const check = (label: string, text: unknown, max: number) => {
     if (typeof text === 'string' && text.length > max)

@@ -1,4 +1,4 @@
-/** A line for work: only `most` pieces of work run at a time, the others wait for their turns in order. */
+/** Runs a limited number of tasks concurrently, and queues the others in FIFO order. */
 import { cancelledError, onAbort } from '../session/abort.js';
 
 export class ConcurrencyLimiter {
@@ -10,12 +10,11 @@ export class ConcurrencyLimiter {
     this.#limit = limit;
   }
 
-  /** No work runs, and none waits. */
   get isIdle(): boolean {
     return this.#running === 0;
   }
 
-  /** Runs `work` when it is its turn. @throws ConcordError CANCELLED when `signal` is aborted before, and what `work` throws */
+  /** Runs `task` once a slot is free. @throws ConcordError CANCELLED if aborted while queued, or the task's error */
   async run<T>(task: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     if (this.#running < this.#limit) this.#running++;
     else await this.#waitForSlot(signal);

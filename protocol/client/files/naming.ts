@@ -1,4 +1,4 @@
-/** The names of files, which the group `c` keeps: makes bytes that are on the nodes a version of a file. */
+/** Looks up files in the coordination group, and commits uploaded content there as a new file version. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { FieldValue } from '../../fields.js';
 import { COORDINATION_DESTINATION } from '../../groups.js';
@@ -13,28 +13,27 @@ import type { StagedFile } from './upload.js';
 
 const { operations } = FILE_SERVICE;
 
-/** How often the chunks of a file are spread over the nodes, when `c` refuses them as too old or on too few nodes. */
+/** Maximum attempts to replicate a file's chunks if the commit rejects the copies as too old or too few. */
 export const REPLICATE_ATTEMPTS_MAX = 5;
 
 export type FileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
 export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
 
-/** A call that writes a file. */
 export interface FileWrite {
   readonly path: string;
   readonly copies: 'quorum' | 'all';
   readonly options: TransferOptions;
   readonly resolved: ResolvedOptions;
-  /** How many bytes the source has; null when nobody knows. */
+  /** The size of the source in bytes, or null if it is unknown. */
   readonly total: number | null;
-  /** undefined: nothing is said. */
+  /** The content type and metadata, or undefined if the caller set neither. */
   readonly description?: FileDescription | undefined;
 }
 
 export class FileCatalog {
   readonly #connection: ClusterConnection;
   readonly #nodes: () => ChunkClient;
-  /** The cluster has answered a question about files before: so its release has files. */
+  /** True once the cluster has responded to a file query, which proves that its release supports files. */
   isSupported = false;
 
   constructor(connection: ClusterConnection, nodes: () => ChunkClient) {
@@ -54,7 +53,7 @@ export class FileCatalog {
     return row ?? undefined;
   }
 
-  /** The same, with what was said of the file. Nodes of an earlier release know nothing of that. */
+  /** Finds a file version with its content type and metadata. Both are empty if the nodes run an earlier release. */
   async findWithDescription(
     path: string,
     version: number,
@@ -78,7 +77,7 @@ export class FileCatalog {
     }
   }
 
-  /** Has enough nodes keep the bytes, and then makes them a version. @throws ConcordError CONFLICT */
+  /** Replicates the chunks to enough nodes, and then creates the file version. @throws ConcordError CONFLICT */
   async commit(
     write: FileWrite,
     staged: Omit<StagedFile, 'hashes'>,
@@ -113,14 +112,12 @@ export class FileCatalog {
     return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };
   }
 
-  /** The members that are not among `nodes`. */
   membersExcept(nodes: readonly string[]): string[] {
     const ids = this.#connection.links.members.map(({ id }) => id);
     return ids.filter((id) => !nodes.includes(id)).sort();
   }
 }
 
-/** The version in the answer to a change of a file. */
 export function decodeFileVersion(value: unknown): number {
   const [version] = operations['file.put'].result.check(value);
   return version;

@@ -1,4 +1,4 @@
-/** Reads and writes chunks on the nodes. It has links of its own, so that no keepalive of the session waits behind these bytes. */
+/** Reads and writes file chunks over separate connections, so that session keepalives never wait behind file data. */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import type { Env } from '../../env.js';
 import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
@@ -13,13 +13,13 @@ import { type QueryKind, runQuery } from '../session/question.js';
 import type { CallResponse } from '../session/types.js';
 import { ConcurrencyLimiter } from './line.js';
 
-/** Shortest time for a message with bytes, ms; and seconds without a sign of life after which a link is dropped. A chunk takes time on a slow line. */
+/** Minimum timeout of a chunk transfer, and idle seconds before a link is dropped. Both allow for slow networks. */
 const TRANSFER_TIMEOUT_MS_MIN = 60_000;
 const IDLE_SECONDS_MAX = 10;
-/** Time that a node has to answer, ms, when others are asked the same question. */
+/** Timeout for each node when all nodes are queried for whether they have a chunk. */
 const PROBE_TIMEOUT_MS = 1000;
 
-/** Refusals that end when other nodes are back. */
+/** Errors that can resolve once other nodes are available again. */
 const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'TOO_FEW_COPIES',
   'NO_COPY',
@@ -27,24 +27,22 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'NO_LEADER',
 ]);
-/** How often nodes are told that a chunk is still needed, ms: they keep a chunk that belongs to no file for an hour. */
+/** How often the nodes are notified that a chunk is still needed. They keep an unreferenced chunk for an hour. */
 const TOUCH_INTERVAL_MS = 20 * 60_000;
-/** Chunks that are asked for at a time, for all files together: so each answer comes in time over a slow line too. */
+/** Maximum chunk reads in flight across all files, so that each response arrives in time on a slow network. */
 const READS_IN_FLIGHT_MAX = 32;
-/** Chunks that are read ahead, for one file and for all files together. */
+/** Maximum number of chunks to read ahead, for one file and across all files. */
 const READ_AHEAD_PER_FILE = 4;
 const READ_AHEAD_TOTAL = 64;
-/** Pauses between attempts, ms. */
 const BACKOFF_MIN_MS = 25;
 const BACKOFF_MAX_MS = 1000;
 
-/** The options that questions about chunks use. */
 export type ChunkOptions = Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'>;
 
-/** The nodes that have all chunks of a file, and the cluster time from which they surely keep them. `file.put` takes both. */
+/** The nodes that have all chunks of a file, and the cluster time from which they guarantee to retain them. */
 export type FileCopies = readonly [nodes: readonly string[], staged_at: number];
 
-/** The version that is to be replaced, and the fields of the new one for `file.put`. */
+/** The result of an append on the nodes: the version to replace, and the new version's fields for `file.put`. */
 export type StagedAppend = readonly [
   version: number,
   root: Buffer,
@@ -57,7 +55,6 @@ export type StagedAppend = readonly [
 export class ChunkClient {
   readonly #queries: Queries;
   readonly #readLimiter = new ConcurrencyLimiter(READS_IN_FLIGHT_MAX);
-  /** How many files are being read or written. */
   #activeTransfers = 0;
   #isClosed = false;
 
@@ -66,7 +63,7 @@ export class ChunkClient {
     this.#queries.links.start(nodes);
   }
 
-  /** A connected node that is not among `others`, if possible the node `wanted`; undefined when there is none. */
+  /** Returns a connected node that is not in `excluded`, preferably `preferred`. Undefined if there is none. */
   pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>): string | undefined {
     const connected = this.#queries.links.all
       .filter((link) => link.isUp && !excluded.has(link.node))
@@ -74,7 +71,7 @@ export class ChunkClient {
     return connected.includes(preferred) ? preferred : connected[0];
   }
 
-  /** Calls `run` again while too few nodes are there for it, within the time of the terms. */
+  /** Retries `run` with backoff while too few nodes are available, for up to `timeout_ms`. */
   async withRetry<T>({ timeout_ms, signal }: ChunkOptions, run: () => Promise<T>): Promise<T> {
     const deadline_ms = this.#queries.timers.now() + timeout_ms;
     const backoff = new Backoff(this.#queries.random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
@@ -93,7 +90,7 @@ export class ChunkClient {
     }
   }
 
-  /** Resolves when any node can be reached. @throws ConcordError UNREACHABLE, CANCELLED */
+  /** @throws ConcordError UNREACHABLE, CANCELLED */
   async waitForAnyNode(options: ChunkOptions): Promise<void> {
     await this.#request({ ...options, node: '' }, IDEMPOTENT, (correlation) => ({
       kind: 'chunks_have',
@@ -102,7 +99,7 @@ export class ChunkClient {
     }));
   }
 
-  /** True when two nodes have the chunk, so that any one of them may be lost. In a cluster of one node that one is enough. */
+  /** True if two nodes have the chunk, so that it survives the loss of one. In a single-node cluster, one suffices. */
   isReplicated(hash: Buffer, signal: AbortSignal | undefined): Promise<boolean> {
     const connected = this.#queries.links.all.filter(({ isUp }) => isUp);
     let needed = this.#queries.links.members.length === 1 ? 1 : 2;
@@ -122,7 +119,7 @@ export class ChunkClient {
     });
   }
 
-  /** Has the nodes keep these chunks, also chunks that are added to `hashes` later. Returns a function that ends this. */
+  /** Has the nodes retain the chunks in `hashes`, including any added later, until the returned function is called. */
   retain(hashes: readonly Buffer[], signal: AbortSignal): () => void {
     const touchTimer = new CallbackTimer(() => {
       void this.#touch(hashes, signal);
@@ -138,7 +135,7 @@ export class ChunkClient {
     };
   }
 
-  /** How many chunks of a file may be read ahead now. */
+  /** The number of chunks that one download can currently read ahead. */
   get readAhead(): number {
     return Math.max(
       1,
@@ -165,7 +162,7 @@ export class ChunkClient {
     return this.#requestAt(node, options, (correlation) => ({ kind: 'chunks_have', correlation, hashes: [...hashes] }));
   }
 
-  /** Has `node` keep a chunk, and hand it to a second node. @throws ConcordError, also UNREACHABLE as soon as the connection is lost */
+  /** Stores a chunk on `node`, which copies it to a second node. @throws ConcordError, UNREACHABLE on disconnect */
   async write(node: string, hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     await this.#requestAt(node, forTransfer(options), (correlation) => ({
       kind: 'chunk_write',
@@ -176,7 +173,7 @@ export class ChunkClient {
     }));
   }
 
-  /** Reads a chunk, from the node in `terms` or from any. @throws ConcordError NO_COPY */
+  /** Reads a chunk from `options.node`, or from any node if that is empty. @throws ConcordError NO_COPY */
   read(hash: Buffer, options: ChunkOptions): Promise<CallResponse> {
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
@@ -184,7 +181,7 @@ export class ChunkClient {
     return this.withRetry(options, () => this.#readLimiter.run(send, options.signal));
   }
 
-  /** Has enough nodes keep all chunks of a file. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
+  /** Copies all chunks of a file to a majority or to all nodes. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
   async replicate(root: Buffer, size: number, wanted: 'quorum' | 'all', options: ChunkOptions): Promise<FileCopies> {
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
@@ -193,8 +190,10 @@ export class ChunkClient {
   }
 
   /**
-   * Has enough nodes append bytes to a file. Returns null when a node would need all bytes of the file for that, or is of an earlier release. All clients ask
-   * the leader of `c`, so that they do not overtake each other. `least`: the newest version that is known. @throws ConcordError TOO_FEW_COPIES, NO_COPY, TOO_BIG
+   * Has the nodes append bytes to a file. Returns null if a node would need the whole file for that, or runs an earlier
+   * release. Clients send appends to the coordination group's leader, so that they do not race. `least` is the newest
+   * version that the caller knows of.
+   * @throws ConcordError TOO_FEW_COPIES, NO_COPY, TOO_BIG
    */
   async append(
     path: string,
@@ -219,18 +218,18 @@ export class ChunkClient {
   }
 
   async #requestAt<T>(node: string, options: ChunkOptions, message: QuerySpec['buildMessage']): Promise<T> {
-    // With an effect, so that a lost connection ends the question: the caller decides which node to ask next.
+    // Marked as having an effect, so that a disconnect fails the request and the caller chooses the next node.
     const kind = { hasEffect: true, responseKind: 'answer', group: '' } as const;
     return (await this.#request({ ...options, node }, kind, message)).value as T;
   }
 
-  /** Asks the node in `terms`, and gives up when there is no connection to it. Without a node there, asks any. */
+  /** Sends a request to `node`, and fails if it is not connected. If `node` is empty, any node can respond. */
   #request(
     { timeout_ms, signal, node, tracer }: ChunkOptions,
     kind: QueryKind,
     message: QuerySpec['buildMessage'],
   ): Promise<CallResponse> {
-    // This may be another attempt after a pause, and all connections may be closed by now: no answer would ever come.
+    // The client may have closed during the backoff before this retry, in which case no response would ever arrive.
     if (this.#isClosed) return Promise.reject(abandonedQueryError('CLOSED', true));
     const options = { timeout_ms, signal, node, fence: '', onReceipt: undefined, tracer };
     return runQuery(this.#queries, options, kind, node === '', message);
@@ -243,7 +242,7 @@ export class ChunkClient {
   }
 }
 
-/** Waits for `ms`, or until the caller gives up. */
+/** Resolves after `ms`, or as soon as `signal` is aborted. */
 export function abortableSleep(alarms: TimerHeap, ms: number, signal: AbortSignal | undefined): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {
@@ -257,7 +256,7 @@ export function abortableSleep(alarms: TimerHeap, ms: number, signal: AbortSigna
   });
 }
 
-/** A question that changes nothing, and can be put to one node after the other. */
+/** The kind of a request that is safe to retry on one node after another. */
 const IDEMPOTENT = { hasEffect: false, responseKind: 'answer', group: '' } as const;
 
 function forTransfer(options: ChunkOptions): ChunkOptions {

@@ -3,7 +3,7 @@ import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session
 import type { PutOptions, TransferOptions } from './types.js';
 
 const TRANSFER_KEYS: KeysOf<TransferOptions> = { onProgress: true, ...CALL_KEYS };
-/** `AppendOptions` has no description, but `append` honours one. */
+/** `AppendOptions` omits `contentType` and `metadata`, but `append` accepts them at run time. */
 const APPEND_KEYS: KeysOf<Omit<PutOptions, 'ifVersion'>> = {
   copies: true,
   contentType: true,

@@ -1,17 +1,17 @@
 /**
- * A SHA-256 whose state can be saved, so that the hash over a long file grows with the file. That of `node:crypto` is much faster, but cannot go on from a
- * saved state.
+ * A SHA-256 whose state can be saved, so that an append need not rehash the whole file. `node:crypto` is much faster,
+ * but cannot resume from a saved state.
  *
- * The package hash-wasm can save its state too, but each build of it refuses the states of all others. This state stands in the row of a file for as long as the
- * file exists, and clients in any language have to go on from it. So it consists of the words of FIPS 180-4 and nothing else.
+ * The hash-wasm package can save its state, but each build rejects the states of other builds. Concord stores the state
+ * for the lifetime of the file, and clients in any language must resume from it, so it is just the FIPS 180-4 words.
  */
 
 const BLOCK_BYTES = 64;
 const STATE_WORDS = 8;
-/** Length of a saved state: its words, most significant bytes first. */
+/** Size of a saved hash state, which consists of big-endian 32-bit words. */
 const STATE_BYTES = 4 * STATE_WORDS;
 
-/** From FIPS 180-4: the state before the first block, and a constant for each round. */
+/** The initial hash value and the round constants from FIPS 180-4. */
 const INITIAL_STATE = Buffer.from('6a09e667bb67ae853c6ef372a54ff53a510e527f9b05688c1f83d9ab5be0cd19', 'hex');
 const ROUND_CONSTANTS = Int32Array.from(
   [
@@ -30,24 +30,23 @@ const ROUND_CONSTANTS = Int32Array.from(
 export class ResumableSha256 {
   readonly #state = new Int32Array(STATE_WORDS);
   readonly #schedule = new Int32Array(ROUND_CONSTANTS.length);
-  /** How many bytes the state stands for, and the bytes behind them: less than a block. */
+  /** The number of bytes that the state covers. `#tail` holds the input after them, which is less than one block. */
   #length: number;
   #tail: Buffer = Buffer.alloc(0);
 
-  /** `state`: a saved one, which stands for `bytes` bytes. */
+  /** Resumes from a saved `state` that covers the first `length` bytes of the input. */
   constructor(state: Buffer = INITIAL_STATE, length = 0) {
     for (let i = 0; i < STATE_WORDS; i++) this.#state[i] = state.readInt32BE(4 * i);
     this.#length = length;
   }
 
-  /** The state after the last whole block, to be saved. */
+  /** The hash state after the last full block, in the format for saving. */
   get state(): Buffer {
     const bytes = Buffer.alloc(STATE_BYTES);
     for (const [i, word] of this.#state.entries()) bytes.writeInt32BE(word, 4 * i);
     return bytes;
   }
 
-  /** A copy of this hash. */
   copy(): ResumableSha256 {
     const copy = new ResumableSha256(this.state, this.#length);
     copy.#tail = this.#tail;
@@ -62,12 +61,12 @@ export class ResumableSha256 {
     this.#tail = Buffer.from(input.subarray(offset));
   }
 
-  /** The hash over all bytes so far. More may be added. */
+  /** Returns the hash of all bytes so far. More bytes can be added afterwards. */
   digest(): Buffer {
     const final = new ResumableSha256(this.state, this.#length);
     const tail = this.#tail;
     const length = this.#length + tail.length;
-    // One bit that is set, zeros up to a whole block, and the length in bits.
+    // SHA-256 padding: a 1 bit, then zeros, and the input length in bits at the end of the last block.
     const padded = Buffer.alloc(Math.ceil((tail.length + 9) / BLOCK_BYTES) * BLOCK_BYTES);
     tail.copy(padded);
     padded[tail.length] = 0x80;

@@ -1,4 +1,4 @@
-/** Reads files: some chunks ahead of the program. */
+/** Downloads a file as a stream of verified chunks, reading ahead of the application. */
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../errors.js';
 import { cancelledError, onAbort } from '../session/abort.js';
@@ -7,7 +7,6 @@ import type { FileRow } from './naming.js';
 import type { ChunkClient, ChunkOptions } from './nodes.js';
 import type { FileInfo, FileStream } from './types.js';
 
-/** A chunk, and the node that gave it. */
 export interface FetchedChunk {
   readonly bytes: Buffer;
   readonly node: string;
@@ -19,7 +18,6 @@ export async function fetchChunk(nodes: ChunkClient, hash: Buffer, options: Chun
   throw new ConcordError('NO_COPY', `node ${node} returned a corrupt file chunk: its checksum does not match`);
 }
 
-/** The hashes of the chunks of a file. */
 export async function fetchChunkHashes(
   nodes: ChunkClient,
   [, root, size]: FileRow,
@@ -30,7 +28,7 @@ export async function fetchChunkHashes(
   return parseIndex((await fetchChunk(nodes, root, options)).bytes, size);
 }
 
-/** Reads all of these chunks, and returns them in order. */
+/** Fetches the chunks with read-ahead, and yields them in order. */
 export async function* fetchChunks(
   nodes: ChunkClient,
   hashes: readonly Buffer[],
@@ -40,7 +38,7 @@ export async function* fetchChunks(
   for (let next = 0; next < hashes.length || inFlight.length > 0; ) {
     for (; inFlight.length < nodes.readAhead && next < hashes.length; next++) {
       const chunk = fetchChunk(nodes, hashes[next] as Buffer, options);
-      // The `await` below throws the error. After the first failure nobody awaits the other chunks.
+      // Prevent an unhandled rejection. The `await` below throws the first error, and later chunks are never awaited.
       chunk.catch(() => {});
       inFlight.push(chunk);
     }
@@ -48,7 +46,6 @@ export async function* fetchChunks(
   }
 }
 
-/** The file that a stream reads. */
 export interface Download {
   readonly file: FileInfo;
   readonly chunks: AsyncIterator<FetchedChunk>;
@@ -61,14 +58,14 @@ export class ChunkStream extends Readable implements FileStream {
   readonly #unlisten: () => void;
   #node = '';
 
-  /** `find` gets a signal that is aborted when the stream ends. */
+  /** `start` receives a signal that is aborted when the stream ends. */
   constructor(start: (signal: AbortSignal) => Promise<Download>, signal: AbortSignal | undefined) {
     super();
     const cancel = () => this.destroy(cancelledError('the download was cancelled before the end of the file'));
     this.#unlisten = onAbort(signal, cancel);
     this.#download = start(this.#abortController.signal);
     this.file = this.#download.then(({ file }) => file);
-    // The stream fails with the same error, so nobody has to wait for this promise.
+    // The stream fails with the same error, so the caller need not handle a rejection of this promise.
     this.file.catch(() => {});
     if (signal?.aborted === true) cancel();
   }

@@ -3,10 +3,7 @@ import type { Readable } from 'node:stream';
 import type { RecentFile } from '../../node-state.js';
 import type { CallOptions } from '../session/types.js';
 
-/**
- * The content to upload: bytes, a stream or other async iterable of bytes or strings (written as UTF-8), or a local
- * file.
- */
+/** The content to upload: bytes, a stream or async iterable of bytes or strings (stored as UTF-8), or a local file. */
 export type FileSource =
   | Uint8Array
   | AsyncIterable<Uint8Array | string>
@@ -67,10 +64,7 @@ export interface StoredFile extends RecentFile {
 
 /** A file version with its age, as `files.list()` and `files.revert()` return it. */
 export interface FileState extends StoredFile {
-  /**
-   * The age of this version, in milliseconds, by the clocks of the nodes. It includes time during which the cluster was
-   * stopped.
-   */
+  /** The age of this version in milliseconds, by the nodes' clocks, including time while the cluster was stopped. */
   readonly age_ms: number;
 }
 
@@ -94,14 +88,9 @@ export interface FileVersion {
   readonly age_ms: number;
 }
 
-/**
- * A readable stream of one file version, unaffected by concurrent writes. Each chunk is verified against its checksum.
- */
+/** A readable stream of one file version, unaffected by concurrent writes. Each chunk's checksum is verified. */
 export interface FileStream extends Readable {
-  /**
-   * Resolves with the version, size and metadata of the file being read. Rejects if the stream fails before these are
-   * known.
-   */
+  /** Resolves with the file's version, size and metadata. Rejects if the stream fails before these are known. */
   readonly file: Promise<FileInfo>;
   /** The id of the node that sent the latest chunk, or `''` before the first chunk. */
   readonly node: string;
@@ -139,10 +128,7 @@ export interface Files {
       readonly version?: number;
     },
   ): Promise<FileInfo | undefined>;
-  /**
-   * Lists the files whose paths start with `prefix`, ordered by path, for use with `for await`. Without a prefix, it
-   * lists all files.
-   */
+  /** Lists all files, or those whose paths start with `prefix`, ordered by path, for use with `for await`. */
   list(prefix?: string, options?: CallOptions): AsyncIterable<FileState>;
   /**
    * Removes a file. For 24 hours, `revert()` can restore its retained versions. Resolves with the version number that
@@ -171,10 +157,7 @@ export interface Files {
       readonly ifVersion?: number;
     },
   ): Promise<number>;
-  /**
-   * Returns the last 6 versions of a file, newest first. This also works for a file that was removed in the last 24
-   * hours.
-   */
+  /** Returns the last 6 versions of a file, newest first, even if the file was removed in the last 24 hours. */
   versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]>;
   /**
    * Creates a new version with the content of an earlier version. This also restores a removed file.

@@ -1,4 +1,4 @@
-/** Sends the bytes of a file to the nodes. Each chunk stays in memory until two nodes have it, so that any one node may be lost meanwhile. */
+/** Uploads a file's chunks. Each stays in memory until two nodes have it, so the upload survives a node failure. */
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../services/files.js';
@@ -7,13 +7,12 @@ import { CHUNK_BYTES, computeRoot, hashChunk, splitIntoChunks, untilAborted } fr
 import type { ChunkClient, ChunkOptions } from './nodes.js';
 import { ResumableSha256 } from './sha256.js';
 
-/** Chunks that are sent at a time. */
 const CHUNKS_IN_FLIGHT_MAX = 8;
-/** A shorter chunk is sent at once: to ask first whether two nodes have it would take longer. */
+/** A smaller chunk is sent directly, because first checking whether two nodes have it would take longer. */
 const PROBE_BYTES_MIN = 16_384;
 const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
 
-/** After these refusals another node may take the chunk. */
+/** Errors after which a different node may still accept the chunk. */
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'STOPPING',
@@ -23,19 +22,19 @@ const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([
   'TIMEOUT',
 ]);
 
-/** The hash over all chunks of a file. */
+/** Computes the SHA-256 of a whole file from its chunks. */
 export interface FileHasher {
   add(chunk: Buffer): void;
   end(): { readonly sha256: Buffer; readonly state: Buffer | null };
 }
 
-/** The hash over a file that is written in one go. */
+/** Creates a fast hasher for a file that is written in one upload. Its state cannot be saved. */
 export function createFileHasher(): FileHasher {
   const hash = createHash('sha256');
   return { add: (chunk) => void hash.update(chunk), end: () => ({ sha256: hash.digest(), state: null }) };
 }
 
-/** The hash over a file that grows. Its state after the last whole chunk is saved: the next append goes on from there. */
+/** Creates a hasher for appends. It saves its state after the last full chunk, from which the next append resumes. */
 export function createResumableHasher(hash = new ResumableSha256()): FileHasher {
   let { state } = hash;
   return {
@@ -47,12 +46,12 @@ export function createResumableHasher(hash = new ResumableSha256()): FileHasher 
   };
 }
 
-/** A file whose bytes are on the nodes, and whose name is not yet. */
+/** A file whose chunks are on the nodes, but which is not committed under a path yet. */
 export interface StagedFile {
   readonly root: Buffer;
   readonly hashes: readonly Buffer[];
   readonly size: number;
-  /** null when `root` is this hash. */
+  /** The hash of the whole file, or null if it equals `root`. */
   readonly sha256: Buffer | null;
   readonly state: Buffer | null;
 }
@@ -64,11 +63,10 @@ export class FileUpload {
   readonly #hashes: Buffer[];
   readonly #onProgress: (bytes: number) => void;
   readonly #abortController = new AbortController();
-  /** Nodes that refuse to take chunks, and why. */
   readonly #rejectionsByNode = new Map<string, ConcordError>();
   #bytesSent = 0;
 
-  /** `before`: the first chunks of the file. The nodes have them already, and `whole` has counted them in. */
+  /** `existingHashes` are the file's first chunks, which the nodes already have and `hasher` already includes. */
   constructor(
     nodes: ChunkClient,
     options: ChunkOptions,
@@ -83,7 +81,7 @@ export class FileUpload {
     this.#onProgress = onProgress;
   }
 
-  /** Sends all pieces. @throws ConcordError, or the error of the source */
+  /** @throws ConcordError, or the error of the source */
   async send(pieces: AsyncIterable<unknown>): Promise<StagedFile> {
     const { signal } = this.#options;
     const inFlight = new Set<Promise<void>>();
@@ -118,7 +116,7 @@ export class FileUpload {
         });
       }
       const { root, index } = computeRoot(this.#hashes);
-      // The index is no part of the file, so it does not count as progress.
+      // The chunk index is not file content, so it does not count as progress.
       if (index !== null) await send(root, index, () => {});
       await Promise.all(inFlight);
       const isSingleChunk = index === null;
@@ -137,7 +135,7 @@ export class FileUpload {
       unlisten();
       release();
     }
-    // The first failure has caused the others.
+    // Report only the first failure, which caused any others.
     throw toDefiniteError(failures[0]);
   }
 
@@ -146,7 +144,7 @@ export class FileUpload {
     await this.#nodes.withRetry(options, () => this.#storeChunk(hash, data, options));
   }
 
-  /** Has any two nodes keep a chunk. */
+  /** Stores a chunk on any two nodes. */
   async #storeChunk(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     const nodes = this.#nodes;
     for (let skipProbe = data.length < PROBE_BYTES_MIN; ; skipProbe = false) {
@@ -154,7 +152,7 @@ export class FileUpload {
       const node = nodes.pickNode(options.node, this.#rejectionsByNode);
       if (node === undefined) {
         const [rejection] = this.#rejectionsByNode.values();
-        // The next attempt may ask each of them again.
+        // Forget the rejections, so that the next attempt can try every node again.
         this.#rejectionsByNode.clear();
         if (rejection !== undefined) throw rejection;
         await nodes.waitForAnyNode(options);
@@ -165,14 +163,14 @@ export class FileUpload {
         return;
       } catch (error) {
         if (!(error instanceof ConcordError) || !FAILOVER_CODES.has(error.code)) throw error;
-        // A lost connection may come back. A node that has refused would refuse again.
+        // A lost connection can recover, but a node that rejected the chunk would reject it again.
         if (error.code !== 'UNREACHABLE') this.#rejectionsByNode.set(node, error);
       }
     }
   }
 }
 
-/** The error, made definite: chunks alone are no file, so nothing was put. */
+/** Marks an upload error as definite, because chunks without a commit do not change any file. */
 function toDefiniteError(error: unknown): unknown {
   if (!(error instanceof ConcordError) || error.definite) return error;
   const { code, message, details } = error;
@@ -181,7 +179,6 @@ function toDefiniteError(error: unknown): unknown {
   return new ConcordError(code === 'TIMEOUT' ? 'DEADLINE' : code, message, { definite: true, details });
 }
 
-/** `has`: the size of the file, for the message. */
 export function fileTooBigError(actualSize: string): ConcordError {
   return new ConcordError(
     'TOO_BIG',

@@ -1,7 +1,7 @@
-/** Growing, jittered pauses between attempts, so that many clients never knock in step. */
+/** Exponential backoff with jitter, so that clients do not all retry at the same moment. */
 import type { Random } from '../../env.js';
 
-/** Pauses after failures in a row. Each is between half and all of a span that doubles from `first_ms` to `last_ms`. */
+/** Each delay is 50% to 100% of a ceiling that starts at `initial_ms` and doubles up to `max_ms`. */
 export class Backoff {
   readonly #random: Random;
   readonly #initial_ms: number;
@@ -15,14 +15,13 @@ export class Backoff {
     this.#ceiling_ms = initial_ms;
   }
 
-  /** The next pause, ms. */
+  /** Returns the next delay, in ms. */
   next(): number {
     const ceiling_ms = this.#ceiling_ms;
     this.#ceiling_ms = Math.min(ceiling_ms * 2, this.#max_ms);
     return ceiling_ms * (0.5 + this.#random.uint32() / 2 ** 33);
   }
 
-  /** After a success the next pause is a short one. */
   reset(): void {
     this.#ceiling_ms = this.#initial_ms;
   }

@@ -1,34 +1,32 @@
-/** Which node leads which group, as far as this client was told. The highest term wins. That a node leads no more is believed from that node alone. */
+/** Tracks the leader of each Raft group from the nodes' reports. The report with the highest term wins. */
 
 interface KnownLeader {
-  /** The highest term in which a leader was named. */
   term: number;
-  /** '' once the leader of that term has said that it leads no more. */
+  /** The leader's node id, or '' after that node has reported that it stepped down. */
   node: string;
-  /** A refusal has named this leader. It told no term, and only the refused call has heard of it. */
+  /** True if the leader is known only from a redirect, which has no term and was seen by only one call. */
   isHint: boolean;
-  /** Counts changes of the leader: commands that were sent in an earlier epoch may have been dropped. */
+  /** Counts leader changes. Commands that were sent in an earlier epoch may have been dropped. */
   epoch: number;
 }
 
-/** The leaders of all groups, at most LIMITS.groups_max. */
 export class LeaderTable {
   readonly #groups = new Map<string, KnownLeader>();
 
-  /** The node that leads `group`, or ''. */
+  /** Returns the node id of the Raft group's leader, or '' if none is known. */
   leaderOf(group: string): string {
     return this.#groups.get(group)?.node ?? '';
   }
 
-  /** Changes whenever another leader takes over, or the same one in a later term. */
+  /** Returns a counter that changes when another node becomes leader, or the same node is elected in a later term. */
   epoch(group: string): number {
     return this.#groups.get(group)?.epoch ?? 0;
   }
 
   /**
-   * `from` says that `node` leads `group` in `term`; '' stands for no node. Returns true when calls that wait should look again. A leader that a hint
-   * has named before begins no new epoch.
-   * Only a leader itself is believed that it leads no more: other nodes have just lost contact to it.
+   * Records that `node` leads `group` in `term`. Returns true if waiting calls should retry. Confirming a leader that
+   * is known from a redirect starts no new epoch. A report of no leader ('') is trusted only from the leader itself,
+   * because another node may just have lost contact with it.
    */
   recordLeader(group: string, term: number, node: string, reporter: string): boolean {
     const known = this.#groups.get(group);
@@ -42,7 +40,7 @@ export class LeaderTable {
       this.#groups.set(group, { term, node, isHint: false, epoch: 1 });
       return true;
     }
-    // While no leader is known, an older name is better than none: it is refused at worst.
+    // If no leader is known, accept a report from an older term too: at worst, that node rejects the request.
     if (known.node !== '' && (term < known.term || (term === known.term && !known.isHint))) return false;
     const confirmsHint = known.isHint && known.node === node;
     const isNew = !confirmsHint && (known.node !== node || term > known.term);
@@ -53,10 +51,7 @@ export class LeaderTable {
     return isNew || confirmsHint;
   }
 
-  /**
-   * `refuser` answered that it does not lead `group`, and that `hint` does ('' if it knows no leader). The refuser is believed about itself only: a
-   * leader that has become known since stays.
-   */
+  /** Records that `sender` is not the leader and suggests `hint` ('' for none). Keeps any other known leader. */
   recordRedirect(group: string, sender: string, hint: string): void {
     const known = this.#groups.get(group);
     const node = hint === sender ? '' : hint;

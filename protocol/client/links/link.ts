@@ -1,4 +1,4 @@
-/** The link to one member of the cluster: a connection that is made again whenever it is lost, and the requests on it. */
+/** A link to one cluster member: a connection that reconnects automatically, and the requests in flight on it. */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../connection.js';
 import type { Env, Timer } from '../../env.js';
@@ -8,35 +8,33 @@ import type { Message, MessageOf } from '../../messages.js';
 import { Backoff } from './backoff.js';
 import { RequestTable } from './requests.js';
 
-/** Time from the start of one attempt to connect to the start of the next, ms. */
+/** Reconnect backoff, measured from the start of one connection attempt to the start of the next. */
 const REDIAL_MS_MIN = 50;
 const REDIAL_MS_MAX = 1500;
 /**
- * While an attempt gets no response, a hedged attempt starts at this interval, ms, because TCP retries ever more rarely.
- * The first attempt stays, for a node that is merely slow. The longer interval applies until an attempt has timed out,
- * so that clients that reconnect all at once do not multiply the handshakes of a busy node.
+ * While a connection attempt gets no response, hedged attempts start at this interval, because TCP's own retries back
+ * off. The first attempt stays open, in case the node is only slow. The longer interval applies until an attempt has
+ * timed out, so that many reconnecting clients do not multiply the handshakes of a busy node.
  */
 const HEDGE_INTERVAL_MS = 1000;
 const HEDGE_INITIAL_INTERVAL_MS = 2000;
-/** Time that a member has to welcome us, ms, where another member can lead to it instead. */
+/** Timeout for a direct connection to a member, if another member could relay to it instead. */
 const DIRECT_TIMEOUT_MS = 2000;
-/** A call that the network has not answered after this time, ms, may have been lost on the way. */
+/** A TCP connect that has had no response for this long may have been lost in the network. */
 const CONNECT_STALLED_MS = 100;
-/** After a connection that held for this time the next pause is short again, ms. */
+/** A connection that lasted this long resets the reconnect backoff. */
 const STABLE_CONNECTION_MS = 1000;
-/** How often a link looks whether the node has said anything, ms. */
 const IDLE_CHECK_INTERVAL_MS = 1000;
-/** Looks in a row without a sign of life after which the connection is dropped, unless `patience` says otherwise. A ping goes out after the first. */
+/** Default number of consecutive idle checks after which a connection is dropped. A ping is sent after the first. */
 const IDLE_CHECKS_MAX = 3;
-/** Factor for the silent looks that are allowed while the connection is slow. */
 const SLOW_LINK_IDLE_FACTOR = 3;
-/** When a look is late by this time, ms, it was this process that stood still, and not the node. */
+/** If an idle check runs this late, this process was paused, so the silence does not count against the node. */
 const PROCESS_PAUSE_MS = 500;
 
-/** Bytes that may wait to be sent before new requests have to wait: a node cuts the link of a client that has too many. */
+/** Above this many unsent bytes, new requests wait, because a node disconnects a client that buffers too much. */
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
 
-/** Questions that earlier releases do not know, and the feature by which a node tells in its welcome that it does. */
+/** Requests that earlier releases do not support, and the feature that a node must list in its welcome for each. */
 const REQUIRED_FEATURES: { readonly [K in Message['kind']]?: 'life' | 'appends' } = {
   cache_read: 'life',
   cache_write: 'life',
@@ -49,61 +47,56 @@ const REQUIRED_FEATURES: { readonly [K in Message['kind']]?: 'life' | 'appends' 
   chunk_piece: 'appends',
 };
 
-/** Messages that answer a request. */
 export type NodeResponse = MessageOf<'reply'> | MessageOf<'failure'> | MessageOf<'pending'> | MessageOf<'answer'>;
 
-/** Messages that nodes send unasked. */
+/** Messages that a node sends without a request. */
 export type PushMessage = MessageOf<'leaders'> | MessageOf<'outcome'> | MessageOf<'status'> | MessageOf<'recalls'>;
 
-/** Something asked on a link. Each time it is sent exactly one of its two methods is called, unless the link was told to forget it. */
+/** A request on a link. For each send, exactly one of its methods is called, unless the request is forgotten. */
 export interface LinkRequest {
   onResponse(response: NodeResponse, link: Link): void;
-  /** The connection was lost, or given up. Nobody knows what became of the request, unless `handed` is still what `Link.handed` was when it was sent. */
+  /** The connection closed. The request may have run, unless `flushCount` is unchanged since the request was sent. */
   onLost(link: Link, flushCount: number): void;
 }
 
-/** What a link tells its owner. */
 export interface LinkOwner {
-  /** The hello for a new connection. `to`: the member that the node there is to lead us to, or ''. */
+  /** Builds the hello for a new connection. `to` is the member to be relayed to, or '' for a direct connection. */
   buildHello(to: string): MessageOf<'hello'>;
-  /** The address of another member that can lead to the one of this link; '' when there is none. Each attempt gets the next such member. */
+  /** Returns an address that can relay to the link's member, or '' if there is none. Rotates with `attempt`. */
   relayAddress(link: Link, attempt: number): string;
-  /** Why this client refuses the node that welcomes it, or undefined. */
+  /** Returns the error with which the client refuses the node's welcome, or undefined to accept it. */
   checkWelcome(welcome: MessageOf<'welcome'>): ConcordError | undefined;
-  /** The node `link.node` has welcomed us. Returns false when there is a connection to it already: then this one is closed. */
+  /** Called after the handshake. Returns false if the node already has a connection, which closes the new link. */
   onLinkUp(link: Link, welcome: MessageOf<'welcome'>): boolean;
-  /** A connection was lost or could not be made. The requests on it have been told already. */
+  /** Called when a connection is lost or cannot be established, after the requests on it have been notified. */
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void;
   onPush(link: Link, push: PushMessage): void;
 }
 
-/** An address to dial, and the member that the node there is to relay to, or ''. */
+/** An address to dial, and the member to be relayed to ('' for a direct connection). */
 interface DialRoute {
   readonly address: string;
   readonly to: string;
 }
 
-/** A link. It connects until it is closed. */
 export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
-  /** Name of the node; '' until the node or a list of members has told it. */
+  /** The node id, or '' until the node's welcome or a member list provides it. */
   node: string;
   readonly isSeed: boolean;
-  /** Name of the cluster, as the node told it in its welcome. */
+  /** The cluster name from the node's welcome. */
   cluster = '';
-  /** Names the data of the node that has welcomed us last; '' before. */
+  /** The ID of the node's data directory, from the last welcome. '' before the first welcome. */
   incarnation = '';
-  /** What the node said in its welcome holds no more. Once nothing is under way here, another connection brings a new welcome. */
+  /** True if the node's welcome is out of date. The link then reconnects as soon as no request is in flight. */
   isOutdated = false;
-  /** Names the process that has welcomed us last; '' where that has told no name. */
+  /** The instance ID of the node's process, from the last welcome, or '' if the node sent none. */
   instanceId = '';
-  /** The node has said that it stops: what is sent to it now may be lost with the connection. */
+  /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
-  /** What the node can do, as it told in its welcome. */
   #features: readonly string[] = [];
-  /** Why the last attempt failed, or undefined when it did not. */
+  /** Why the last connection failed or closed, or undefined after a successful handshake. */
   failure: CloseReason | undefined;
   #address: string;
-  /** The address that was called last, and the member that the node there was to lead to, or ''. */
   #dialRoute: DialRoute;
   readonly #env: Env;
   readonly #timers: TimerHeap;
@@ -114,31 +107,30 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #directTimer = new CallbackTimer(() => this.drop(`no response within ${DIRECT_TIMEOUT_MS / 1000} s`), false);
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new RequestTable<LinkRequest>();
-  /** To be called once there is room for new requests, in this order. */
+  /** Callbacks to call, in order, when the link can accept requests again. */
   readonly #drainCallbacks = new Set<() => void>();
   #connection: Connection | undefined;
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
-  /** True if the last connection went through a relay. */
   #wasRelayed = false;
   #dialed_ms = 0;
-  /** Set while an attempt to connect waits for an async function to return the secret. */
+  /** Set while a connection attempt waits for the application's async function to return the secret. */
   #secretWait: Timer | undefined;
   #isUp = false;
   #isClosed = false;
-  /** Why the member itself could not be reached, while another one leads to it; and how often others were asked to. */
+  /** Why the direct connection failed. Set only while the link goes through a relay. */
   #directFailure: CloseReason | undefined;
   #relayAttempts = 0;
-  /** From when on `hurry` gives up the present call. */
+  /** The time after which `reconnectNow` restarts the current connection attempt. */
   #stalledAt_ms = 0;
   #upSince_ms = 0;
   #hasNewMessage = false;
-  /** Bytes received by the last look: part of a long message is a sign of life too. */
+  /** Bytes received as of the last idle check. Part of a long message also shows that the node is alive. */
   #receivedBytes = 0;
   #idleChecks = 0;
   readonly #idleChecks_max: number;
 
-  /** `patience`: looks in a row without a sign of life after which a connection to a 0.2.0 node is dropped. */
+  /** `idleChecks_max` is the number of consecutive idle checks after which a connection to a 0.2.0 node is dropped. */
   constructor(
     env: Env,
     timers: TimerHeap,
@@ -161,12 +153,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#address;
   }
 
-  /** Welcomed, and not lost since. */
   get isUp(): boolean {
     return this.#isUp;
   }
 
-  /** The connection goes through another member, for as long as it lasts. */
+  /** True if the current connection is relayed through another member. */
   get isRelayed(): boolean {
     return this.#directFailure !== undefined;
   }
@@ -175,7 +166,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#dialRoute;
   }
 
-  /** Connects now, unless there is a connection or an attempt to make one. */
+  /** Connects immediately, unless the link is already connected or connecting. */
   connect(): void {
     if (this.#isClosed || this.#connection !== undefined || this.#secretWait !== undefined) return;
     this.#timers.clear(this.#redialTimer);
@@ -204,8 +195,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   /**
-   * Others have just heard from the member: connects without a pause. A call that may have been lost is made anew, since TCP would repeat it only after a
-   * second or more. That happens once, so that the call to a member far away gets its time.
+   * Skips the backoff, because other nodes report that the member is up. Restarts an attempt that may have been lost,
+   * because TCP would retry only after a second or more. Restarts only once, to give a distant member enough time.
    */
   reconnectNow(): void {
     const connection = this.#connection;
@@ -217,7 +208,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#stalledAt_ms = Number.POSITIVE_INFINITY;
   }
 
-  /** Calls another member that can lead to this one, which could not be reached. Returns false when there is no other to call. */
+  /** Dials a relay after the direct connection has failed. Returns false if there is no relay to try. */
   #tryRelay(reason: CloseReason): boolean {
     const address = this.#isClosed || this.isRelayed ? '' : this.#owner.relayAddress(this, this.#relayAttempts);
     if (address === '') return false;
@@ -236,7 +227,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     );
   }
 
-  /** If relays are in use, hedged attempts alternate between the member and a relay: either can be back first. */
+  /** If relays are in use, hedged attempts alternate between the member and a relay, as either can recover first. */
   #startHedge(): void {
     this.#stopHedging();
     const useRelay =
@@ -253,7 +244,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#hedge = undefined;
   }
 
-  /** The hedged attempt was welcomed first, and replaces the original attempt. */
+  /** Replaces the original connection attempt with the hedged attempt, which completed its handshake first. */
   #promoteHedge(connection: Connection, route: DialRoute): void {
     this.#hedge = undefined;
     this.#connection?.destroy();
@@ -263,7 +254,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     else this.#directFailure ??= { by: 'us', error: null, message: 'no response' };
   }
 
-  /** The member has another address from now on. A direct connection stays, and a relayed one ends once it is idle. */
+  /** Updates the member's address. A direct connection stays open, and a relayed one closes once it is idle. */
   setAddress(address: string): void {
     if (address === this.#address) return;
     this.#address = address;
@@ -280,34 +271,32 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.connect();
   }
 
-  /** As `Connection.handed`. */
+  /** How often the current connection has flushed messages to the operating system. */
   get flushCount(): number {
     return this.#connection?.writeCount ?? 0;
   }
 
-  /** Returns a correlation id: the answer to a message that has it comes to `request`. Only for a link that is up. */
+  /** Returns a correlation id whose response will be passed to `request`. The link must be up. */
   register(request: LinkRequest): number {
     return this.#requests.add(request);
   }
 
-  /** Nobody waits any more for the answer with this id. */
   forget(correlation: number): void {
     this.#requests.take(correlation);
   }
 
-  /** Whether there is room for a new request. If not, `wake` is called once there is; it is not called when the link is lost. */
+  /** If the send buffer is full, returns false and calls `onDrain` when it drains, unless the connection closes. */
   hasCapacity(onDrain: () => void): boolean {
     if (this.#drainCallbacks.size === 0 && (this.#connection?.pendingBytes ?? 0) < SEND_BUFFER_BYTES_MAX) return true;
     this.#drainCallbacks.add(onDrain);
     return false;
   }
 
-  /** True if the node named that feature in its last welcome. */
   hasFeature(name: 'life' | 'appends' | 'batches' | 'receipts'): boolean {
     return this.#features.some((feature) => feature.startsWith(`${name}:`));
   }
 
-  /** Sends a message with the next flush. Does nothing when the link is not up. */
+  /** Queues a message for the next flush. Does nothing if the link is not up. */
   send(message: Message): void {
     const feature = REQUIRED_FEATURES[message.kind];
     const isSupported = feature === undefined || this.hasFeature(feature);
@@ -315,7 +304,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     else this.#connection?.send(message);
   }
 
-  /** Answers in place of a node that does not know the question: the node would close the connection, and all other requests with it. */
+  /** Fails a request locally, because a node that does not support it would close the whole connection. */
   #failUnsupported({ correlation }: { readonly correlation: number }): void {
     const message = `node ${this.node} runs an older release that does not support this request; upgrade the node`;
     this.#timers.defer(() =>
@@ -328,12 +317,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     );
   }
 
-  /** Hands messages to the operating system now, as far as it takes them. */
   flush(): void {
     this.#connection?.flush();
   }
 
-  /** Gives up this connection, and tells every request on it. Another connection is made soon. */
+  /** Closes the connection and notifies its requests of the loss. The link reconnects after a backoff. */
   drop(reason: string): void {
     const connection = this.#connection;
     if (connection === undefined) return;
@@ -342,19 +330,19 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     connection.destroy(error);
   }
 
-  /** Sends what is queued, closes the connection, and makes no other. Requests under way are lost. */
+  /** Flushes queued messages and closes the link permanently. Requests in flight are reported as lost. */
   stop(): void {
     this.#isClosed = true;
     this.#secretWait?.cancel();
     const connection = this.#connection;
-    // What has still to leave is not to be asked elsewhere too.
+    // Flush first, so that queued requests count as sent and are not also retried on another node.
     connection?.flush();
     if (connection !== undefined) this.onClose(connection, { by: 'us', error: null, message: 'closed by the client' });
     this.#timers.clear(this.#redialTimer);
     connection?.end();
   }
 
-  /** Only the connection calls the methods from here on. */
+  /** This method and the public methods below it are callbacks that only the connection calls. */
   onReady(connection: Connection, welcome: MessageOf<'welcome'>): void {
     if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.#connection) return;
@@ -435,7 +423,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#owner.onLinkDown(this, wasUp, this.failure);
   }
 
-  /** A stopped node keeps its connections open and says nothing. */
+  /** Detects an unresponsive node. A paused node keeps its connections open but sends nothing. */
   #checkIdle(): void {
     if (this.isOutdated && this.#requests.size === 0) {
       this.drop('reconnecting to refresh the cluster information');
@@ -455,7 +443,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
   }
 
-  /** Extra patience is only needed with a node that sends no receipts during a slow upload. */
+  /** A raised limit applies only to older nodes, which do not acknowledge received bytes during a slow upload. */
   #idleCheckLimit(): number {
     if (this.#connection?.isSlow) return Math.max(this.#idleChecks_max, SLOW_LINK_IDLE_FACTOR * IDLE_CHECKS_MAX);
     return this.hasFeature('receipts') ? IDLE_CHECKS_MAX : this.#idleChecks_max;

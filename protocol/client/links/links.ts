@@ -1,4 +1,4 @@
-/** The links to every known member, and the ways to choose one: by name, by leadership, or the nearest. */
+/** Keeps a link to every known member, and selects links by node id, by leadership or in order of preference. */
 
 import type { TimerHeap } from '../../alarms.js';
 import type { CloseReason } from '../../connection.js';
@@ -10,60 +10,56 @@ import { LeaderTable } from './leaders.js';
 import { Link, type LinkOwner, type PushMessage } from './link.js';
 import type { Member } from './member.js';
 
-/** Links of one client: at worst there are two addresses for each member. */
+/** In the worst case, a client knows two addresses for each member. */
 const LINKS_MAX = 2 * LIMITS.members_max;
 const NONE_TRIED: ReadonlySet<Link> = new Set();
 const NO_GROUPS: readonly string[] = [];
 const NO_SECRET = Buffer.alloc(0);
 
-/** What the links tell whoever watches them. Each watcher has the methods that it needs. */
 export interface LinksWatcher {
   onLinkUp?(link: Link): void;
-  /** A link that was up is lost; or an attempt to connect has failed, and `wasUp` is false. */
+  /** Called when a link is lost, or when a connection attempt fails, in which case `wasUp` is false. */
   onLinkDown?(link: Link, wasUp: boolean, reason: CloseReason): void;
-  /** A node has sent news. The links have taken in `leaders` already. */
+  /** Called for each pushed message. A `leaders` message has already been applied to the leader table. */
   onPush?(link: Link, push: PushMessage): void;
-  /** A link came or went: whatever waits for a way to a node may have one. */
+  /** Called when a link has come up or gone down, so that waiting requests can look for a route again. */
   onLinksChanged?(): void;
-  /** Another node leads this group: whatever waits for a way to its leader may have one. */
   onLeaderChanged?(group: string): void;
-  /** This node is no member any more, and its link is gone for good. */
+  /** Called when a node is no longer a member, after its link was closed permanently. */
   onMemberRemoved?(node: string): void;
 }
 
-/** Why a command cannot be sent. */
+/** Why a command cannot be sent to the leader. */
 export interface SendBlocker {
   readonly code: ErrorCode;
   readonly message: string;
   readonly details: ErrorDetails;
 }
 
-/** All links of a client. */
 export class LinkPool implements LinkOwner {
   readonly #env: Env;
   readonly #timers: TimerHeap;
   readonly #watchers: LinksWatcher[] = [];
-  /** The name that the program gave, or else that of the first node that welcomed us: a client never connects to two clusters. */
+  /** The configured cluster name, or else the name from the first welcome. A client never connects to two clusters. */
   #cluster: string;
   readonly #clientId: string;
   readonly #idleChecks_max: number | undefined;
   readonly #leaders = new LeaderTable();
-  /** Groups of which a node has said that it has no replica. */
+  /** Raft groups for which some node has reported that it has no replica. */
   readonly #partlyHostedGroups = new Set<string>();
   #shards = 0;
-  /** In order of preference: the addresses given, then members as they became known. */
+  /** In order of preference: the seed addresses, then the members in the order of their discovery. */
   readonly #links: Link[] = [];
   /**
-   * The addresses that the program gave. They stay in use for as long as the client lives: behind a load balancer, a tunnel or a name another node may
-   * answer each time, so no address belongs to one member.
+   * The addresses from `connect()`. They are kept for the client's lifetime and are not tied to a member, because a
+   * load balancer, tunnel or DNS name can lead to a different node each time.
    */
   #seeds: readonly string[] = [];
   readonly #members = new Map<string, string>();
-  /** Index of the entry that last changed the map of the cluster, as far as nodes have told; 0 before. The members are those of that map. */
+  /** The log index of the newest cluster map that a node has reported, or 0. The member list comes from that map. */
   #mapIndex = 0;
   #isClosed = false;
 
-  /** `patience`: as for `Link`. */
   constructor(env: Env, timers: TimerHeap, options: { cluster: string; clientId: string; idleChecks_max?: number }) {
     this.#env = env;
     this.#timers = timers;
@@ -72,36 +68,34 @@ export class LinkPool implements LinkOwner {
     this.#idleChecks_max = options.idleChecks_max;
   }
 
-  /** Watchers are told in the order in which they came. */
+  /** Watchers are notified in registration order. */
   watch(watcher: LinksWatcher): void {
     this.#watchers.push(watcher);
   }
 
-  /** Starts to connect to these addresses. */
   start(addresses: readonly string[]): void {
     this.#seeds = [...new Set(addresses)];
     this.#dialSeeds();
   }
 
-  /** Connects to each given address that has no link. */
   #dialSeeds(): void {
     for (const address of this.#seeds)
       if (!this.#links.some((link) => link.address === address)) this.#addLink(address, { node: '', isSeed: true });
   }
 
-  /** Makes a link to every member that has none. While no link is up, also one to each given address: the members may have moved. */
+  /** Adds a link to each member without one. If no link is up, also dials the seeds, as the members may have moved. */
   #dialMissing(): void {
     for (const [id, address] of this.#members)
       if (!this.#links.some(({ node }) => node === id)) this.#addLink(address, { node: id, isSeed: false });
     if (this.firstAvailable() === undefined) this.#dialSeeds();
   }
 
-  /** How this client shows who it is, where it has to. */
+  /** The client's credentials, if the cluster requires authentication. */
   get identity(): ClientIdentity | undefined {
     return this.#env.network.identity;
   }
 
-  /** How many shards the cluster has; 0 before a node has told. */
+  /** The number of shards in the cluster, or 0 until a node has reported it. */
   get shards(): number {
     return this.#shards;
   }
@@ -118,39 +112,39 @@ export class LinkPool implements LinkOwner {
     return this.#members.has(node);
   }
 
-  /** The link to that node when it is up. */
+  /** Returns the link to `node` if that link is up. */
   get(node: string): Link | undefined {
     return this.#links.find((link) => link.isUp && link.node === node);
   }
 
-  /** The link to the leader of `group` when it is known and up. */
+  /** Returns the link to the Raft group's leader, if the leader is known and its link is up. */
   leaderLink(group: string): Link | undefined {
     const node = this.#leaders.leaderOf(group);
     return node === '' ? undefined : this.get(node);
   }
 
-  /** The link on which a read of `group` is to be asked first: that to its leader, where not every node has a replica. undefined: any link will do. */
+  /** Returns the leader's link if some node lacks a replica of `group`. If undefined, a read can use any link. */
   readLink(group: string): Link | undefined {
     return this.#partlyHostedGroups.has(group) ? this.leaderLink(group) : undefined;
   }
 
-  /** The name of the leader of `group`, or ''. */
+  /** Returns the node id of the Raft group's leader, or '' if none is known. */
   leaderOf(group: string): string {
     return this.#leaders.leaderOf(group);
   }
 
-  /** When this changes, commands that were sent to the leader of `group` should be sent again. */
+  /** If this value changes, the commands that were sent to the leader of `group` must be resent. */
   epoch(group: string): number {
     return this.#leaders.epoch(group);
   }
 
-  /** The first link that is up, in order of preference, but for those in `tried`. A node that stops is asked only when there is no other. */
+  /** Returns the first link that is up and not in `tried`. A node that is shutting down is the last choice. */
   firstAvailable(tried: ReadonlySet<Link> = NONE_TRIED): Link | undefined {
     const isUsable = (link: Link) => link.isUp && !tried.has(link);
     return this.#links.find((link) => isUsable(link) && !link.isStopping) ?? this.#links.find(isUsable);
   }
 
-  /** Where members can be called, and the hello for each address: first the leader of `group`, then the members with a link that is up, then all others. */
+  /** Returns an address and hello per route: the leader of `group` first, then connected members, then the rest. */
   routesFor(group: string): { readonly address: string; readonly hello: MessageOf<'hello'> }[] {
     const leader = this.leaderLink(group);
     const connected = this.#links
@@ -167,7 +161,7 @@ export class LinkPool implements LinkOwner {
       .map(({ address, to }) => ({ address, hello: this.buildHello(to) }));
   }
 
-  /** Why nodes cannot be reached, for errors. What a node has said itself comes before what the network says. */
+  /** Why nodes are unreachable, for error messages. A node's own error takes precedence over a network error. */
   get unreachableReason(): { readonly text: string; readonly details: ErrorDetails } {
     const problem = this.identity?.source?.problem;
     if (problem !== undefined) return { text: `: ${problem}`, details: { reason: 'LOGIN_FAILED' } };
@@ -179,12 +173,12 @@ export class LinkPool implements LinkOwner {
     const { address, error, message } = first;
     const suffix = others.length === 0 ? '' : `, and ${others.length} more`;
     const reason = error?.code ?? 'UNREACHABLE';
-    // The system repeats the address at the end of its message.
+    // The operating system's error message ends with the address, which the text already includes.
     const detail = message.replace(` ${address}`, '');
     return { text: `: ${address} ${error === null ? '' : `${error.code} `}(${detail})${suffix}`, details: { reason } };
   }
 
-  /** Why nothing can be sent to the leader of `group`, or undefined when something can. */
+  /** Returns why no command can be sent to the leader of `group`, or undefined if the leader is reachable. */
   sendBlockerFor(group: string): SendBlocker | undefined {
     if (this.firstAvailable() === undefined) {
       const { text, details } = this.unreachableReason;
@@ -203,7 +197,7 @@ export class LinkPool implements LinkOwner {
     };
   }
 
-  /** The next link that is up after `link`, going round; the same one when there is no other. */
+  /** Returns the next link after `link` that is up, in round-robin order. This is `link` itself if no other is up. */
   nextAfter(link: Link | undefined): Link | undefined {
     const start = link === undefined ? 0 : this.#links.indexOf(link) + 1;
     for (let i = 0; i < this.#links.length; i++) {
@@ -213,12 +207,11 @@ export class LinkPool implements LinkOwner {
     return undefined;
   }
 
-  /** The node of `link` has answered a command: so it leads `group`. */
   recordLeader(group: string, term: number, link: Link): void {
     if (this.#leaders.recordLeader(group, term, link.node, link.node)) this.#notifyLeaderChanged(group);
   }
 
-  /** The node of `link` does not lead `group`. The details of its refusal may name the leader: {leader, address}. */
+  /** Records that the link's node does not lead `group`. The error's details can name the leader and its address. */
   recordRedirect(group: string, link: Link, { code, details }: ConcordError): void {
     if (code === 'MOVED') this.#partlyHostedGroups.add(group);
     const { leader, address } = parseLeaderHint(details);
@@ -226,7 +219,7 @@ export class LinkPool implements LinkOwner {
     this.#leaders.recordRedirect(group, link.node, leader);
   }
 
-  /** Closes every link for good, after all queued messages have been sent. */
+  /** Flushes all queued messages and closes every link permanently. */
   stop(): void {
     this.#isClosed = true;
     for (const link of [...this.#links]) link.stop();
@@ -265,7 +258,8 @@ export class LinkPool implements LinkOwner {
     if (expected === '' || expected === cluster) return undefined;
     const hasSameName = expected.split('#')[0] === cluster.split('#')[0];
     if (hasSameName && !isBootstrapped(expected)) {
-      // A node with other data may be of a namesake. Those that have seen our cluster founded are about to tell its full name.
+      // A node with a new data directory may belong to another cluster with the same name. Nodes that saw this cluster
+      // bootstrap are about to report its full name.
       const isReplaced = this.#links.some((link) => link.node === id && ![incarnation, ''].includes(link.incarnation));
       if (!isReplaced || !this.#links.some((link) => link.isUp && link.isOutdated)) return undefined;
       return new ConcordError(
@@ -291,7 +285,7 @@ export class LinkPool implements LinkOwner {
       this.#dialMissing();
       return false;
     }
-    // The full name has a digest in it: from now on another cluster of the same name is refused.
+    // The full name includes a digest, so from now on the client refuses other clusters with the same short name.
     if (!isBootstrapped(this.#cluster)) this.#cluster = welcome.cluster;
     if (!this.#members.has(welcome.id)) this.#addMember(welcome.id, welcome.address || link.address);
     this.#dialMissing();
@@ -302,7 +296,7 @@ export class LinkPool implements LinkOwner {
 
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (this.#isClosed || !this.#links.includes(link)) return;
-    // This client has dropped the connection itself, to be welcomed anew. If the next attempt fails, watchers hear of that.
+    // The client dropped the connection itself to get a new welcome. Watchers are notified if the reconnect fails.
     if (link.isOutdated) link.isOutdated = false;
     else for (const watcher of this.#watchers) watcher.onLinkDown?.(link, wasUp, reason);
     if (wasUp) this.#dialMissing();
@@ -310,7 +304,7 @@ export class LinkPool implements LinkOwner {
   }
 
   onPush(link: Link, push: PushMessage): void {
-    // The node has got members since it welcomed us. Only another welcome tells the full name of its cluster.
+    // The node was bootstrapped after its welcome. Only a new welcome provides the cluster's full name.
     if (push.kind === 'leaders' && push.map > 0 && !isBootstrapped(link.cluster)) link.isOutdated = true;
     const changed = push.kind === 'leaders' ? this.#applyLeaders(link, push) : NO_GROUPS;
     for (const watcher of this.#watchers) watcher.onPush?.(link, push);
@@ -325,7 +319,7 @@ export class LinkPool implements LinkOwner {
     for (const watcher of this.#watchers) watcher.onLeaderChanged?.(group);
   }
 
-  /** Learns what a node knows of the cluster. Returns the groups whose leaders have changed. */
+  /** Applies a node's report of the members and leaders. Returns the Raft groups whose leader has changed. */
   #applyLeaders(link: Link, { members, groups, shards, map }: MessageOf<'leaders'>): string[] {
     const changed: string[] = [];
     this.#shards ||= shards;
@@ -338,7 +332,7 @@ export class LinkPool implements LinkOwner {
     return changed;
   }
 
-  /** A node with an older map than others names members that have left, and does not know the new ones: it is not believed. */
+  /** Ignores a report from an older cluster map, which can list removed members and omit new ones. */
   #applyMembers(members: MessageOf<'leaders'>['members'], mapIndex: number): void {
     if (mapIndex < this.#mapIndex) return;
     for (const [id, address] of members) this.#addMember(id, address);
@@ -356,7 +350,7 @@ export class LinkPool implements LinkOwner {
     }
     this.#dialMissing();
     for (const watcher of this.#watchers) watcher.onMemberRemoved?.(id);
-    // Questions to that node look for another way.
+    // Wake the queries to the removed node, so that they look for another route.
     this.#notifyLinksChanged();
   }
 
@@ -369,7 +363,7 @@ export class LinkPool implements LinkOwner {
       this.#links.find((candidate) => candidate.address === address);
     if (link === undefined) this.#addLink(address, { node: id, isSeed: false });
     else if (link.node === '') link.node = id;
-    // A given address that was not the member's own, such as a tunnel, stays valid when the member moves.
+    // A seed address that was not the member's own, such as a tunnel, stays valid when the member's address changes.
     else if (link.node === id && (!link.isSeed || link.address === previous)) link.setAddress(address);
   }
 
@@ -381,7 +375,7 @@ export class LinkPool implements LinkOwner {
   }
 }
 
-/** Once a cluster has members, its name ends with a # and a digest of the first of them. */
+/** After bootstrap, a cluster's name ends with `#` and a digest of its initial members. */
 function isBootstrapped(cluster: string): boolean {
   return cluster.includes('#');
 }

@@ -1,16 +1,16 @@
 /**
- * The requests on a link by their correlation ids, in a ring. A Map would be simpler, but it leaves its old table behind each time it grows. Under load the
- * garbage collector then copies all of these tables, with everything that they refer to.
+ * A link's requests by correlation id, in a ring buffer. A `Map` would be simpler, but it discards its old table each
+ * time it grows, and under load the garbage collector copies all those tables and everything they reference.
  */
 
-/** Greatest correlation id: JavaScript handles it as a small integer. */
+/** Keeps correlation ids within V8's small-integer range. */
 const ID_MAX = 2 ** 30 - 1;
-/** Slots to begin with: a power of 2. */
+/** Must be a power of 2. */
 const SLOTS_MIN = 64;
 
-/** Values by ids that the ring hands out. Its users bound how many there are. */
+/** The table has no size limit, so its users must limit the number of entries. */
 export class RequestTable<T> {
-  /** The value of an id stands at the id modulo the length. At most half of the slots are in use. */
+  /** Each value is stored at its id modulo the array's length. At most half of the slots are in use. */
   #values: (T | undefined)[] = new Array<T | undefined>(SLOTS_MIN).fill(undefined);
   #ids = new Uint32Array(SLOTS_MIN);
   #lastId = 0;
@@ -20,7 +20,7 @@ export class RequestTable<T> {
     return this.#size;
   }
 
-  /** Keeps `value`. Returns its id, 1 to 2^30 - 1, which no other value has. */
+  /** Stores `value` and returns an unused id from 1 to 2^30 - 1. */
   add(value: T): number {
     if (2 * this.#size >= this.#values.length) this.#grow();
     do this.#lastId = this.#lastId === ID_MAX ? 1 : this.#lastId + 1;
@@ -30,7 +30,6 @@ export class RequestTable<T> {
     return this.#lastId;
   }
 
-  /** Takes out the value with this id; undefined when there is none. */
   take(id: number): T | undefined {
     const slot = this.#slotOf(id);
     const value = this.#values[slot];
@@ -40,7 +39,7 @@ export class RequestTable<T> {
     return value;
   }
 
-  /** Takes everything out, in the order of ids. */
+  /** Removes all values and returns them in id order. */
   clear(): T[] {
     const values = this.#entries().map(([, value]) => value);
     this.#values = new Array<T | undefined>(SLOTS_MIN).fill(undefined);

@@ -1,4 +1,4 @@
-/** What the session holds, locks and permits: how these are acquired and released, and how they are lost when the session may have ended. */
+/** Acquires, tracks and releases a session's locks and permits, and marks them lost if the session may have ended. */
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName } from '../../operations.js';
 import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
@@ -7,37 +7,33 @@ import type { CallOptions, CallResponse } from '../session/types.js';
 import { type HoldState, PERMISSION_LOST_REASON } from './life.js';
 import { DeferredGrants } from './unsure.js';
 
-// Tests of a program may replace the global.
+// Capture the global now, because an application's tests may replace it with a fake.
 const { queueMicrotask } = globalThis;
 
-/** Claims that one client may hold at once. */
 const HOLDS_MAX = 1 << 18;
 
-/** A lock or permits, held for a program. */
+/** The library's view of an application's handle to a lock or to semaphore permits. */
 export interface HoldHandle {
   readonly holdState: HoldState;
-  /** Lists the claim as held: here, and with its owner. */
+  /** Registers the handle as held, with both its owner and the session. */
   register(): void;
-  /** The claim is not held any more. */
   unregister(): void;
-  /** Tells the cluster to release the claim, in case it still counts as held there. */
+  /** Sends a release in the background, in case the cluster still counts the lock or permits as held. */
   sendRelease(): void;
 }
 
-/** Hears which claims are kept and lost. */
 export interface HoldListener {
   onHeld(handle: HoldHandle): void;
-  /** The session has ended, or may have, and these claims with it. */
+  /** Called with all handles that were lost because the session has ended or may have ended. */
   onLost(handles: readonly HoldHandle[]): void;
 }
 
-/** What becomes of a grant: `take` gives it to the program, `giveBack` returns it unused. */
+/** Handles a granted lock or permits: `accept` builds the caller's result, and `discard` releases an unused grant. */
 export interface GrantHandler<T> {
   accept(response: CallResponse): T;
   discard(response: CallResponse): void;
 }
 
-/** The claims of one client. */
 export class SessionHolds {
   readonly #connection: ClusterConnection;
   readonly #listener: HoldListener;
@@ -50,14 +46,14 @@ export class SessionHolds {
     this.#deferredGrants = new DeferredGrants(connection.timers);
   }
 
-  /** True while the session surely lives. Once the clock says that it may have ended, all claims are lost at this moment. */
+  /** Returns true if the session's lease is valid. If the lease has run out, all holds are marked lost immediately. */
   checkLease(): boolean {
     return this.#connection.session.hasValidLease();
   }
 
   /**
-   * Runs a command that ends in a grant, within the time for a call and `wait_ms`. If the caller has given up by then, the grant is given back.
-   * @throws ConcordError at once, for what is wrong before anything is sent
+   * Runs an acquire command, within the call's timeout plus `wait_ms`. A grant that arrives too late is released.
+   * @throws ConcordError synchronously, for an error that is detected before sending
    */
   acquire<T, N extends OperationName>(
     name: N,
@@ -66,7 +62,7 @@ export class SessionHolds {
     wait_ms: number,
     { accept, discard }: GrantHandler<T>,
   ): Promise<T> {
-    // Lost claims have to be released before a new one is asked for. Their timer may be late, so look at the clock.
+    // Lost holds must be released before a new request. The lease timer may be late, so check the clock.
     const now_ms = this.#connection.timers.now();
     this.#connection.session.hasValidLease(now_ms);
     if (this.#held.size >= HOLDS_MAX)
@@ -86,11 +82,11 @@ export class SessionHolds {
     const result = this.#connection.run(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
       onLateResult: discard,
     });
-    // A promise that is resolved with a promise takes over its value.
+    // The cast is safe, because a promise that is resolved with another promise adopts its value.
     return result as Promise<T>;
   }
 
-  /** Runs a command that is done even if the caller gives up. `take` gets the result, in time or late. */
+  /** Runs a command to completion even if the caller cancels. `toResult` gets the response even if it is late. */
   runToCompletion<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
@@ -100,7 +96,7 @@ export class SessionHolds {
     return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });
   }
 
-  /** Releases `claim`, as `Hold.release` says. */
+  /** Implements the public `release()` of a lock or of permits. */
   async release<N extends OperationName>(
     handle: HoldHandle,
     name: N,
@@ -115,7 +111,7 @@ export class SessionHolds {
       await this.runToCompletion(name, argument, options, noop);
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
-      // The end of the session has released the claim.
+      // The end of the session has already released the lock or permits.
       if (error.code === 'SESSION_EXPIRED') return;
       if (error.code === 'NOT_HOLDER') {
         const lostError = holdState.markLost('release() found that the cluster no longer lists this owner as a holder');
@@ -123,7 +119,7 @@ export class SessionHolds {
         throw lostError;
       }
       if (error.code === 'FORBIDDEN') {
-        // The cluster may have taken the claim already. If only the call's fence was forbidden, a plain release ends it.
+        // The hold may already be revoked. If only the call's fence was forbidden, an unfenced release ends the hold.
         this.markLost([handle], PERMISSION_LOST_REASON);
         handle.sendRelease();
       } else if (error.definite) this.#restore(handle);
@@ -131,7 +127,6 @@ export class SessionHolds {
     }
   }
 
-  /** As `steadfast`, but nobody waits for the result. */
   sendInBackground<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
@@ -145,21 +140,21 @@ export class SessionHolds {
     this.#listener.onHeld(handle);
   }
 
-  /** These claims are lost. `why`: for the errors of their handles. */
+  /** `reason` appears in the LOCK_LOST error of each handle. */
   markLost(handles: readonly HoldHandle[], reason: string): void {
     for (const handle of handles) {
       handle.holdState.markLost(reason);
       this.#remove(handle);
     }
-    // Abort listeners run the program's own code, so call them later.
+    // Abort listeners run application code, so call them in a microtask.
     queueMicrotask(() => {
       for (const { holdState } of handles) holdState.abortSignal();
     });
   }
 
   /**
-   * The session may have ended: all claims are lost. They are also released, before any new request. If the session lives after all, other clients need not
-   * wait for locks that nobody uses.
+   * Marks all holds as lost because the session may have expired. Also releases them before any new request, so that
+   * other clients need not wait for unused locks if the session is still alive.
    */
   onSessionSuspended(): void {
     const handles = [...this.#held];
@@ -168,12 +163,11 @@ export class SessionHolds {
     this.#listener.onLost(handles);
   }
 
-  /** The session surely lives again: grants that have waited for this are handed out. */
+  /** Delivers the grants that were deferred while the session was suspended. */
   onSessionRenewed(): void {
     this.#deferredGrants.deliverAll();
   }
 
-  /** The session has ended, and all claims with it. */
   onSessionLost(session: number): void {
     const handles = [...this.#held];
     this.markLost(handles, `session ${session} has ended`);
@@ -183,13 +177,12 @@ export class SessionHolds {
     this.#listener.onLost(handles);
   }
 
-  /** The client closes, and its session ends. */
   close(): void {
     this.markLost([...this.#held], 'the client was closed');
     this.#deferredGrants.failAll(new ConcordError('CLOSED'));
   }
 
-  /** A release was refused, and the claim is still held. */
+  /** Restores a hold after the cluster rejected its release, unless the session may have expired. */
   #restore(handle: HoldHandle): void {
     if (this.checkLease()) {
       handle.holdState.markHeld();

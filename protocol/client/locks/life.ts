@@ -1,12 +1,12 @@
-/** The life of a lock or of permits: held, then released or lost. A signal tells of the loss. */
+/** The state of a lock or permit handle (held, released or lost), and the abort signal that reports a loss. */
 import { setMaxListeners } from 'node:events';
 import { ConcordError } from '../../errors.js';
 import type { Hold } from './types.js';
 
-/** The reason of a loss after which calls on the handle fail with FORBIDDEN, like all other calls on that name. */
+/** After a loss for this reason, calls on the handle fail with FORBIDDEN, like all other calls on that name. */
 export const PERMISSION_LOST_REASON = "the user's permission was revoked";
 
-/** A life. It looks at the clock each time it is asked for its state: after a stall of the process timers are late. */
+/** Checks the clock each time the state is read, because timers fire late after the process has stalled. */
 export class HoldState {
   readonly #label: string;
   readonly #checkLease: () => void;
@@ -15,7 +15,7 @@ export class HoldState {
   #isForbidden = false;
   #controller: AbortController | undefined;
 
-  /** `what`: what is held, for errors. `look` has to call `lose` when the session may have ended. */
+  /** `label` names the hold in errors. `checkLease` must call `markLost` if the session may have ended. */
   constructor(label: string, checkLease: () => void) {
     this.#label = label;
     this.#checkLease = checkLease;
@@ -26,11 +26,11 @@ export class HoldState {
     return this.#state;
   }
 
-  /** Aborted when it is lost; not when it is released. */
+  /** Aborted when the hold is lost, but not when it is released. */
   get signal(): AbortSignal {
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
-      // A program may listen as often as it likes: each call under the lock gets this signal.
+      // Disable the listener limit, because the application may pass this signal to every call under the lock.
       setMaxListeners(0, this.#controller.signal);
       checkOnRead(this.#controller.signal, () => {
         if (this.state === 'lost') this.abortSignal();
@@ -40,7 +40,7 @@ export class HoldState {
     return this.#controller.signal;
   }
 
-  /** Does nothing while the state is `held`. @throws ConcordError LOCK_LOST, FORBIDDEN, or NOT_HOLDER after a release */
+  /** @throws ConcordError LOCK_LOST or FORBIDDEN if the hold was lost, or NOT_HOLDER if it was released */
   assertHeld(): void {
     const state = this.state;
     if (this.#isForbidden) throw new ConcordError('FORBIDDEN', this.#lostError?.message);
@@ -48,7 +48,7 @@ export class HoldState {
     if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#label} was already released`);
   }
 
-  /** Changes the state to `lost`. `tell` aborts the signal later: first all that is lost together has to be marked. */
+  /** Does not abort the signal, because all holds that are lost together must be marked before listeners run. */
   markLost(reason: string): ConcordError {
     this.#isForbidden ||= this.#lostError === undefined && reason === PERMISSION_LOST_REASON;
     this.#lostError ??= new ConcordError('LOCK_LOST', `${this.#label} is lost: ${reason}`);
@@ -56,7 +56,6 @@ export class HoldState {
     return this.#lostError;
   }
 
-  /** Aborts the signal, unless it is aborted already. */
   abortSignal(): void {
     this.#controller?.abort(this.#lostError);
   }
@@ -65,15 +64,14 @@ export class HoldState {
     this.#state = 'released';
   }
 
-  /** The release was refused: the state is `held` again. */
   markHeld(): void {
     this.#state = 'held';
   }
 }
 
 /**
- * Calls `look` whenever the program asks the signal whether it is aborted. So the answer is right even in a program that lets no timer run, or that was
- * stopped and went on. A program that waits for the event hears of it by the first timer.
+ * Makes `signal.aborted` and `throwIfAborted()` call `check` first, so that they are correct even if timers could not
+ * run or the process was paused. Listeners of the abort event are notified when the next timer fires.
  */
 function checkOnRead(signal: AbortSignal, check: () => void): void {
   const isAborted = (): boolean => {

@@ -1,4 +1,4 @@
-/** An owner of locks: its requests, what it holds, and what follows from news about that. */
+/** Implements `LockContext`: one lock owner's requests, its held locks, and its handling of lock events. */
 
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
@@ -20,34 +20,30 @@ import { LockHandle, type LockHandleOwner, type LockHold } from './lock.js';
 import { LOCK_OPTIONS } from './options.js';
 import type { AcquireOptions, Lock, LockContext } from './types.js';
 
-/** Longest time that messages can carry, ms. */
+/** The wire format stores a duration in 32 bits. */
 const DURATION_MS_MAX = 2 ** 32 - 1;
 
-/** Requests that one owner may have under way. */
 const OWNER_REQUESTS_MAX = LIMITS.window_max;
 
-/** A lock as the cluster grants it. */
 interface LockGrant {
   readonly name: string;
   readonly mode: LockMode;
   readonly token: number;
 }
 
-/** An owner. */
 export class ClientLockOwner implements LockContext, LockHandleOwner {
   readonly owner: number;
   readonly #sessionHolds: SessionHolds;
-  /** Owners that hold or ask for something, by number: news may concern them. */
+  /** The owners that hold or are requesting a lock, by owner id. Only these can be affected by lock events. */
   readonly #activeOwners: Map<number, ClientLockOwner>;
   readonly #holds = new Map<string, LockHold>();
   readonly #handles = new Set<LockHandle>();
-  /** How many requests are under way. */
   #requestsInFlight = 0;
-  /** By lock, the token of a hold that ended while requests were under way. News of the end of a grant may come before the grant itself. */
+  /** By lock, the token of a hold that ended during a request. The end of a grant can be reported before the grant. */
   #revokedTokens: Map<string, number> | undefined;
-  /** The age of this owner, as the last DEADLOCK told it; 0 for none. It is forgotten when a lock was acquired since and all are released. */
+  /** The owner's age from the last DEADLOCK error, or 0. Reset once a later acquire succeeds and all is released. */
   #birth = 0;
-  /** Nothing has been acquired since a DEADLOCK. */
+  /** True from a DEADLOCK error until the next successful acquire. */
   #isDeadlockRetry = false;
 
   constructor(owner: number, sessionHolds: SessionHolds, activeOwners: Map<number, ClientLockOwner>) {
@@ -105,7 +101,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const onConverted = (response: CallResponse) => updateHold(hold, decodeGrant(response.value));
     try {
       if (LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) {
-        // From here on the cluster may let others in, whether an answer comes or not.
+        // Downgrade locally first: the cluster may admit other owners from now on, even if no response arrives.
         hold.mode = mode;
         await this.#trackRequest(() =>
           this.#sessionHolds.runToCompletion('lock.convert', buildArgument(), options, onConverted),
@@ -121,7 +117,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       }
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'NOT_HOLDER') {
-        // The cluster has refused: the mode is as before.
+        // After a definite error, the lock still has its previous mode.
         if (error instanceof ConcordError && error.definite && hold.mode === mode) hold.mode = previousMode;
         throw error;
       }
@@ -160,7 +156,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#sessionHolds.sendInBackground('lock.release', [this.owner, handle.name, 0, 1]);
   }
 
-  /** The cluster has ended the hold with this token. */
+  /** Handles the cluster's report that it has ended the hold with this token. */
   onHoldEnded(name: string, token: number, reason: string): void {
     if (this.#requestsInFlight > 0) {
       this.#revokedTokens ??= new Map();
@@ -168,15 +164,14 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     }
     const hold = this.#holds.get(name);
     if (hold === undefined) return;
-    // A later grant has a greater token and goes on. A conversion gives all handles of a hold the greater token.
+    // A later grant has a higher token and stays valid. A conversion raises the token of all handles of a hold.
     const lostHandles = hold.handles.filter((handle) => token >= hold.token || token >= handle.grantedToken);
     const isShared = hold.mode !== 'x';
     this.#sessionHolds.markLost(lostHandles, reason);
-    // All sharers have the same token. Some of these handles may be of a later grant, which would never be released.
+    // Shared holders have the same token, so a lost handle may belong to a later grant, which must be released.
     if (isShared) for (const _ of lostHandles) this.#releaseToken(name, token);
   }
 
-  /** Counts a request while `run` is under way. */
   async #trackRequest<T>(run: () => Promise<T>): Promise<T> {
     if (this.#requestsInFlight >= OWNER_REQUESTS_MAX)
       throw new ConcordError(
@@ -197,7 +192,6 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     }
   }
 
-  /** A DEADLOCK has told the age of this owner. */
   #recordDeadlock(birth: unknown): void {
     if (typeof birth !== 'number') return;
     this.#birth = birth;
@@ -220,7 +214,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   #addHandle(grant: LockGrant): Lock {
     let hold = this.#holds.get(grant.name);
     if (hold !== undefined && grant.token > hold.token && LOCK_MODES[grant.mode] <= LOCK_MODES[hold.mode]) {
-      // The greater token does not come from a conversion. So the earlier hold has ended, and news of that is on its way.
+      // The higher token is not from a conversion, so the earlier hold has ended and its event has not arrived yet.
       this.#sessionHolds.markLost(
         [...hold.handles],
         'it expired or was revoked; its owner has since acquired it again, with a new fencing token',
@@ -234,12 +228,11 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     return handle;
   }
 
-  /** Releases one grant with this token, which may have ended already: all sharers have the same token. A later grant with a greater token stays. */
+  /** Releases one grant with this token, which may already have ended. A grant with a higher token is unaffected. */
   #releaseToken(name: string, token: number): void {
     this.#sessionHolds.sendInBackground('lock.release', [this.owner, name, token, 1]);
   }
 
-  /** Gives back a grant that nobody waits for. */
   #releaseUnused(grant: LockGrant): void {
     this.#sessionHolds.sendInBackground('lock.release', [this.owner, grant.name, 0, 1]);
     const hold = this.#holds.get(grant.name);
@@ -247,8 +240,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 
   /**
-   * A hold got a stronger mode for a caller that has given up. It gets its former mode back, unless other requests of this owner are under way: one of
-   * them may rely on the stronger mode.
+   * Reverts an upgrade that was granted after its caller cancelled. If the owner has other requests in flight, keeps
+   * the stronger mode, because one of them may rely on it.
    */
   #revertUpgrade(hold: LockHold, { mode, token }: LockGrant): void {
     if (this.#holds.get(hold.name) !== hold || LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) return;
@@ -269,13 +262,12 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
 }
 
 function updateHold(hold: LockHold, { mode, token }: LockGrant): void {
-  // Answers may arrive in another order, but tokens only rise.
+  // Responses can arrive out of order, but tokens only increase, so a lower token is stale.
   if (token < hold.token) return;
   hold.mode = mode;
   hold.token = token;
 }
 
-/** @throws ConcordError INVALID */
 function parseLockList(
   locks: string | readonly (string | readonly [string, LockMode])[],
   mode: LockMode,
@@ -287,7 +279,6 @@ function parseLockList(
   });
 }
 
-/** @throws ConcordError INVALID */
 function encodeMode(mode: LockMode): number {
   if (typeof mode === 'string' && Object.hasOwn(LOCK_MODES, mode)) return LOCK_MODES[mode];
   return throwInvalid(
@@ -295,12 +286,10 @@ function encodeMode(mode: LockMode): number {
   );
 }
 
-/** @throws ConcordError INTERNAL */
 function decodeGrants({ value }: CallResponse): LockGrant[] {
   return (Array.isArray(value) ? value : [value]).map(decodeGrant);
 }
 
-/** @throws ConcordError INTERNAL */
 function decodeGrant(value: unknown): LockGrant {
   const [name, modeCode, token] = Array.isArray(value) ? (value as unknown[]) : [];
   const mode = lockModeName(modeCode);

@@ -1,22 +1,19 @@
-/** News of locks. One command of the session waits at the cluster until something happens to its locks that the client has not asked for. */
+/** Long-polls the cluster for events on the session's locks that the client did not cause, such as revocations. */
 import { CallbackTimer } from '../../alarms.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
 import type { LockEvent } from './types.js';
 
-/** How long one command waits for news, ms. The next follows while locks are held. */
 const POLL_WAIT_MS = 60_000;
-/** The client never gives the command up, ms: to wait costs nothing, and another command would have to follow. */
+/** The client never times out a poll, because waiting is free and another poll would have to follow. */
 const POLL_TIMEOUT_MS = 2 ** 31 - 1;
-/** Pause after a refusal, ms. */
 const RETRY_DELAY_MS = 1000;
 
 const EVENT_KINDS: ReadonlyMap<number, keyof typeof LOCK_EVENT_KINDS> = new Map(
   Object.entries(LOCK_EVENT_KINDS).map(([kind, code]) => [code, kind as keyof typeof LOCK_EVENT_KINDS]),
 );
 
-/** Waits for news while locks are held. */
 export class LockEventPoller {
   readonly #connection: ClusterConnection;
   readonly #shouldPoll: () => boolean;
@@ -24,10 +21,9 @@ export class LockEventPoller {
   readonly #onForbidden: (owner: number, name: string, token: number) => void;
   readonly #retryTimer = new CallbackTimer(() => this.start());
   #isPolling = false;
-  /** Number of the latest news in this session. */
+  /** The sequence number of the latest lock event in this session. */
   #lastSeq = 0;
 
-  /** `wanted`: whether there is anything to hear of. `heard` is called once with each piece of news. */
   constructor(
     connection: ClusterConnection,
     shouldPoll: () => boolean,
@@ -40,7 +36,7 @@ export class LockEventPoller {
     this.#onEvent = onEvent;
   }
 
-  /** Waits for news, unless a command does already or there is nothing to hear of. */
+  /** Starts a poll, unless one is in flight or no lock or permit is held or requested. */
   start(): void {
     if (this.#isPolling || !this.#shouldPoll()) return;
     this.#isPolling = true;
@@ -57,7 +53,7 @@ export class LockEventPoller {
     );
   }
 
-  /** The session has ended. The next one numbers its news from 1 again. */
+  /** Called when the session ends, because the next session numbers its events from 1 again. */
   reset(): void {
     this.#lastSeq = 0;
     this.#connection.timers.clear(this.#retryTimer);
@@ -65,7 +61,7 @@ export class LockEventPoller {
 
   #poll(): Promise<void> {
     const argument: [number, number] = [this.#lastSeq, POLL_WAIT_MS];
-    // Read the news as soon as it arrives: later answers may bring new grants, which it is not about.
+    // Process the events synchronously, because later responses may carry new grants that the events do not apply to.
     const onResponse = (response: CallResponse) => this.#dispatchEvents(response.value);
     return this.#connection.run('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, { mustRun: true });
   }

@@ -1,4 +1,4 @@
-/** The handle with which a program uses a lock that it holds. */
+/** Implements `Lock`, the application's handle to an acquired lock. */
 import { formatFence } from '../../fence.js';
 import type { LockMode } from '../../services/locks.js';
 import { checkOptions, tryAsync } from '../session/arguments.js';
@@ -8,7 +8,7 @@ import { HoldState } from './life.js';
 import { LOCK_OPTIONS } from './options.js';
 import type { Lock } from './types.js';
 
-/** How an owner holds one lock, as far as the cluster has told. All handles that the owner has of this lock share it. */
+/** An owner's hold on one lock, as last reported by the cluster. All of the owner's handles to the lock share it. */
 export interface LockHold {
   readonly name: string;
   readonly handles: LockHandle[];
@@ -16,7 +16,6 @@ export interface LockHold {
   token: number;
 }
 
-/** The owner of handles. */
 export interface LockHandleOwner {
   readonly owner: number;
   checkLease(): void;
@@ -27,11 +26,11 @@ export interface LockHandleOwner {
   sendRelease(handle: LockHandle): void;
 }
 
-/** A handle. There is one for each time that the owner acquired the lock. */
+/** Each acquisition of a lock, including a reentrant one, has its own handle. */
 export class LockHandle implements Lock, HoldHandle {
   hold: LockHold;
   readonly holdState: HoldState;
-  /** The token with which this handle was granted. News of a smaller token is about an earlier hold of the same lock. */
+  /** The token at the time of the grant. An event with a lower token is about an earlier hold of the same lock. */
   readonly grantedToken: number;
   readonly #owner: LockHandleOwner;
   #releasePromise: Promise<void> | undefined;

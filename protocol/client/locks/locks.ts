@@ -1,4 +1,4 @@
-/** Locks and semaphores of one client: owners, what they hold, and the news of it. */
+/** A client's lock and semaphore service: creates owners, tracks their holds and dispatches lock events. */
 import { ConcordError } from '../../errors.js';
 import { checkFunction, checkOptions } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
@@ -10,25 +10,21 @@ import { LockEventPoller } from './lock-news.js';
 import { createSemaphore } from './semaphore.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './types.js';
 
-// Tests of a program may replace the global.
+// Capture the global now, because an application's tests may replace it with a fake.
 const { queueMicrotask } = globalThis;
 
-/** Greatest number of listeners to news. */
 const LISTENERS_MAX = 1024;
 
-/** Options of one acquisition. */
 type LockRequestOptions = AcquireOptions & { readonly context?: LockContext };
 
-/** The locks of one client. */
 export class LockService implements ClientService {
   readonly #sessionHolds: SessionHolds;
   readonly #eventPoller: LockEventPoller;
-  /** Owners that hold or ask for something, by number. */
+  /** The owners that hold or are requesting a lock, by owner id. */
   readonly #activeOwners = new Map<number, ClientLockOwner>();
   readonly #listeners = new Set<(event: LockEvent) => void>();
-  /** Contexts that the program was given. */
+  /** The contexts that this client returned to the application, to detect a context from another client. */
   readonly #contexts = new WeakSet<LockContext>();
-  /** The permits that are held, by owner. */
   readonly #permitsByOwner = new Map<number, HoldHandle>();
   #lastOwnerId = 0;
 
@@ -50,14 +46,12 @@ export class LockService implements ClientService {
     return { acquire: (options) => this.#acquire(name, options) };
   }
 
-  /** A new owner, for the program. */
   createContext(): LockContext {
     const context = this.#createOwner();
     this.#contexts.add(context);
     return context;
   }
 
-  /** As `Cluster.withLock`. */
   async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, options?: LockRequestOptions): Promise<T> {
     checkFunction('the second argument of withLock()', run);
     const lock = await this.#acquire(name, options);
@@ -76,12 +70,12 @@ export class LockService implements ClientService {
     return createSemaphore(name, this.#sessionHolds, this.#permitsByOwner, () => ++this.#lastOwnerId);
   }
 
-  /** As `Cluster.onLockNews`. @throws RangeError */
+  /** @throws RangeError if the client already has `LISTENERS_MAX` listeners */
   addListener(listener: (event: LockEvent) => void): () => void {
     checkFunction('the listener', listener);
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an onLockNews listener: the maximum is ${LISTENERS_MAX} per client`);
-    // The same function may listen twice.
+    // Wrap the listener, so that one function can be registered twice.
     const wrapper = (event: LockEvent) => listener(event);
     this.#listeners.add(wrapper);
     return () => this.#listeners.delete(wrapper);
@@ -129,14 +123,14 @@ export class LockService implements ClientService {
     this.#emit(event);
   }
 
-  /** The cluster has taken a lock or permits, because the user has lost the permission. */
+  /** Handles a lock or permits that the cluster revoked because the user lost the permission. */
   #onForbidden(owner: number, name: string, token: number): void {
     const permits = this.#permitsByOwner.get(owner);
     if (permits !== undefined) this.#sessionHolds.markLost([permits], PERMISSION_LOST_REASON);
     else this.#activeOwners.get(owner)?.onHoldEnded(name, token, PERMISSION_LOST_REASON);
   }
 
-  /** Tells one piece of news for each lock, however often its owner acquired it. */
+  /** Emits one `lost` event per lock, however many times its owner acquired it. */
   #onHoldsLost(handles: readonly HoldHandle[]): void {
     const reported = new Set<LockHold>();
     for (const handle of handles) {
@@ -147,7 +141,7 @@ export class LockService implements ClientService {
     }
   }
 
-  /** Listeners run the program's own code, so call them later, after the signals. */
+  /** Listeners run application code, so call them in a microtask, after the abort signals. */
   #emit(event: LockEvent): void {
     for (const listener of this.#listeners)
       queueMicrotask(() => {
@@ -157,8 +151,9 @@ export class LockService implements ClientService {
 }
 
 /**
- * Releases a lock after `run`, which may have failed with `cause`. Other errors of the release are not told: the lock was held until `run` had ended, and
- * the library releases it in any case. @throws ConcordError LOCK_LOST
+ * Releases the lock after the `withLock` callback, which may have failed with `cause`. Errors other than a loss are
+ * ignored, because the lock was held throughout and the library releases it anyway.
+ * @throws ConcordError LOCK_LOST
  */
 async function releaseAfterRun(lock: Lock, options: LockRequestOptions | undefined, cause?: unknown): Promise<void> {
   const { timeout_ms } = options ?? {};

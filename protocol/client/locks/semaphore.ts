@@ -1,4 +1,4 @@
-/** Semaphores: permits that are taken together, held and given back. */
+/** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
 import { checkName, checkOptions, checkWait, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { HoldHandle, SessionHolds } from './claims.js';
@@ -7,10 +7,9 @@ import { HoldState } from './life.js';
 import { LOCK_OPTIONS } from './options.js';
 import type { Permits, Semaphore } from './types.js';
 
-/** Greatest number of permits that messages can carry. */
+/** The wire format stores a permit count in 32 bits. */
 const PERMITS_MAX = 2 ** 32 - 1;
 
-/** The semaphore `name`. `held` lists the permits that are held, by owner. `owner` returns the number of a new owner. */
 export function createSemaphore(
   name: string,
   sessionHolds: SessionHolds,
@@ -37,7 +36,7 @@ export function createSemaphore(
   };
 }
 
-/** Permits that are held. Each time they are acquired they have an owner of their own. */
+/** Each acquisition of permits has its own handle and its own owner id. */
 class PermitsHandle implements Permits, HoldHandle {
   readonly name: string;
   readonly permits: number;

@@ -1,6 +1,6 @@
 /**
- * Grants that arrive while the session is in danger. The session lived when the command ran, but nobody knows how long it will live. So a grant is handed
- * out after the next keepalive that is answered, or given back if none is answered in time.
+ * Defers locks and permits that are granted while the session is suspended and could expire at any moment. A grant is
+ * delivered after the next successful keepalive, or released if none succeeds in time.
  */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
@@ -11,7 +11,7 @@ interface DeferredGrant {
   fail(error: ConcordError): void;
 }
 
-/** The grants that wait: never more than there are commands that ask for them. */
+/** Needs no size limit, because there is at most one deferred grant per acquire command. */
 export class DeferredGrants {
   readonly #timers: TimerHeap;
   readonly #grants = new Set<DeferredGrant>();
@@ -20,7 +20,7 @@ export class DeferredGrants {
     this.#timers = timers;
   }
 
-  /** Resolves with the result of `take` once the session surely lives. If that takes until `until_ms`, calls `giveBack` and rejects. */
+  /** Resolves with `accept()` once the lease is valid again. At `deadline_ms`, calls `discard` and rejects instead. */
   defer<T>(deadline_ms: number, signal: AbortSignal | undefined, accept: () => T, discard: () => void): Promise<T> {
     return new Promise((resolve, reject) => {
       let unsubscribeAbort = () => {};
@@ -66,12 +66,10 @@ export class DeferredGrants {
     });
   }
 
-  /** The session surely lives. */
   deliverAll(): void {
     for (const grant of [...this.#grants]) grant.deliver();
   }
 
-  /** The session has ended, and all that it was granted with it. */
   failAll(error: ConcordError): void {
     for (const grant of [...this.#grants]) grant.fail(error);
   }

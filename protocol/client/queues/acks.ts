@@ -1,4 +1,4 @@
-/** Acknowledgements of one queue. While one command is under way further ones gather, and go together in the next. */
+/** Batches the acks of one queue: while one command is in flight, further acks are collected for the next command. */
 import { ConcordError } from '../../errors.js';
 import type { FieldValue } from '../../fields.js';
 import type { Destination } from '../../groups.js';
@@ -8,7 +8,6 @@ import { responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 import type { DeliveryKey, InFlightMessages } from './in-hand.js';
 
-/** The answer to each acknowledgement. */
 export type AckResults = FieldValue<(typeof QUEUE_SERVICE.operations)['queue.ack']['result']>;
 
 interface PendingAck {
@@ -22,17 +21,16 @@ const ACKS_PER_COMMAND_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value
 export class AckBatcher {
   readonly #inFlight: InFlightMessages;
   readonly #target: Destination;
-  /** How long callers wait for the answer; undefined: as for any call. The command is sent until it is answered. */
+  /** Sets how long callers wait (undefined: the default timeout). The command is retried until it has a response. */
   readonly #options: CallOptions | undefined;
   #pending: PendingAck[] = [];
-  /** Commands without an answer. */
   #commandsInFlight = 0;
   readonly #isOrdered: boolean;
   #cancelReservation: (() => void) | undefined;
 
   /**
-   * `isOrdered`: later commands to the queue must not overtake an acknowledgement. That applies to those that the program
-   * calls, but not to those of a worker, which would lose its batching to its own requests for messages.
+   * If `isOrdered` is true, later commands to the queue cannot overtake an ack. The application's own acks need that. A
+   * worker's acks are unordered, because each of its fetches would otherwise flush the batch.
    */
   constructor(inFlight: InFlightMessages, target: Destination, isOrdered: boolean, options?: CallOptions) {
     this.#isOrdered = isOrdered;
@@ -41,7 +39,7 @@ export class AckBatcher {
     this.#options = options;
   }
 
-  /** Exactly one of the two functions is called, with the answer or an error. */
+  /** Queues an ack. Exactly one of `resolve` and `reject` is called. */
   add(key: DeliveryKey, resolve: PendingAck['resolve'], reject: PendingAck['reject']): void {
     this.#pending.push({ key, resolve, reject });
     if (this.#pending.length > 1) return;
@@ -50,11 +48,11 @@ export class AckBatcher {
       const { group, name } = this.#target;
       this.#cancelReservation = this.#inFlight.connection.lane(group).beforeNextCommand(name, () => this.flush());
     }
-    // In a microtask, so that all that are acknowledged in the same step go together.
+    // Flush in a microtask, so that all acks of the same tick share one command.
     if (this.#commandsInFlight === 0) void Promise.resolve().then(() => this.flush());
   }
 
-  /** Sends the acknowledgements that wait: later commands come after them. */
+  /** Sends the queued acks now, so that they precede any later command. */
   flush(): void {
     this.#inFlight.unsentAcks.delete(this);
     this.#cancelReservation?.();
@@ -88,7 +86,7 @@ export class AckBatcher {
   }
 }
 
-/** The error that an answer stands for, or undefined. */
+/** Converts the result of one ack to an error. Returns undefined if the ack succeeded. */
 export function toAckError(
   queue: string,
   [id, delivery]: DeliveryKey,

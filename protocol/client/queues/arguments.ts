@@ -1,10 +1,10 @@
-/** Arguments of programs about messages, checked. */
+/** Validates the arguments that applications pass to queue methods. */
 import { PRIORITY, QUEUE_SERVICE } from '../../services/queues.js';
 import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 
 const { messages_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
 
-/** 0 leaves the time to the queue. @throws ConcordError INVALID */
+/** Returns 0, which selects the queue's own setting, if the value is omitted. @throws ConcordError INVALID */
 export function checkVisibility(value: number | null | undefined): number {
   return checkDuration('visibility_ms', value, visibility_ms_max.value);
 }
@@ -14,12 +14,12 @@ export function checkPriority(value: number | null | undefined): number {
   return checkInteger('`priority`', value ?? PRIORITY.normal, PRIORITY.lowest, PRIORITY.highest);
 }
 
-/** '' for none. @throws ConcordError INVALID */
+/** Accepts '' for no deduplication. @throws ConcordError INVALID */
 export function checkDedupId(value: unknown): string {
   return value === '' ? '' : checkName('`dedup`', value);
 }
 
-/** How many messages one command may be about. @throws ConcordError INVALID */
+/** Validates a number of messages for one command (default: 1). @throws ConcordError INVALID */
 export function checkMessageCount(name: string, value: number | null | undefined): number {
   return checkInteger(name, value ?? 1, 1, messages_per_command_max.value);
 }

@@ -1,7 +1,4 @@
-/**
- * What a program enqueues in one step, before it waits for anything, goes in one command: that costs client and nodes a fraction of a command for each. Every
- * call has an outcome of its own all the same.
- */
+/** Sends the `enqueue` calls of one tick as one command, which is much cheaper. Each call keeps its own result. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
@@ -11,10 +8,10 @@ import { createRejecter } from '../session/failing.js';
 import { responseNumber, responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 
-/** Most messages, and most bytes of them, in one command. Larger ones gain nothing by it. */
+/** Limits of one batch of messages. Larger messages gain nothing from batching. */
 const BATCH_MESSAGES_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const BATCH_BYTES_MAX = 64 << 10;
-/** A cluster that does not know this yet is asked again after so long, ms: by then its nodes may have been updated. */
+/** If the cluster does not support batches, try again after this time, because its nodes may have been upgraded. */
 const BATCHING_RETRY_MS = 10_000;
 
 interface PendingEnqueue {
@@ -22,7 +19,6 @@ interface PendingEnqueue {
   resolve(id: number): void;
 }
 
-/** The messages for one queue that go together. */
 interface EnqueueBatch {
   readonly target: Destination;
   readonly pending: PendingEnqueue[];
@@ -31,16 +27,16 @@ interface EnqueueBatch {
 
 export class EnqueueBatcher {
   readonly #connection: ClusterConnection;
-  /** By queue: what is not sent yet. */
+  /** The unsent batch of each queue, by queue name. */
   readonly #batches = new Map<string, EnqueueBatch>();
-  /** Until this time, monotonic ms, each message goes by itself. */
+  /** Until this monotonic time, each message is sent in its own command. */
   #unbatchedUntil_ms = 0;
 
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
   }
 
-  /** Puts a message into a queue: its id. A call with options goes by itself. @throws ConcordError */
+  /** Enqueues a message and resolves with its ID. A call with options is not batched. @throws ConcordError */
   add(target: Destination, body: Buffer, options: CallOptions | undefined): Promise<number> {
     const { timers } = this.#connection;
     if (options !== undefined || body.length > BATCH_BYTES_MAX || timers.now() < this.#unbatchedUntil_ms)
@@ -83,7 +79,7 @@ export class EnqueueBatcher {
     else this.#sendAtomic(batch, start_ms);
   }
 
-  /** The shard accepts or rejects each message separately, so nothing has to be retried. */
+  /** Sends a batch in which the shard accepts or rejects each message separately, so nothing has to be retried. */
   #sendIndependent(batch: EnqueueBatch, start_ms: number): void {
     const { target, pending } = batch;
     const bodies = pending.map(({ body }) => body);
@@ -100,8 +96,8 @@ export class EnqueueBatcher {
   }
 
   /**
-   * For clusters with nodes of release 0.2.0 or earlier. If the whole batch does not fit, its messages are retried one by
-   * one, unless a later command to the queue has been issued: the retries would then run out of order.
+   * For clusters with nodes of release 0.2.0 or earlier. If the whole batch does not fit, its messages are retried one
+   * by one, unless a later command to the queue has been issued: the retries would then run out of order.
    */
   #sendAtomic(batch: EnqueueBatch, start_ms: number): void {
     const { target, pending } = batch;
@@ -136,7 +132,7 @@ export class EnqueueBatcher {
     for (const { body, resolve } of pending) {
       const reject = createRejecter(resolve);
       if (retriesEach || isUnknownCommand(error)) this.#sendSingle(target, body, { timeout_ms }).then(resolve, reject);
-      // An error of its own for each: it shows who called.
+      // Create a separate error for each call, so that its stack trace shows the caller.
       else reject(new ConcordError(error.code, error.message, error));
     }
   }

@@ -1,4 +1,4 @@
-/** What becomes of the jobs of a queue, as programs hear it: all that listen to one queue share one command, which waits in the cluster for news. */
+/** Delivers a queue's job events. All of a client's listeners on one queue share a single long-polling command. */
 import { CallbackTimer } from '../../alarms.js';
 import { decodeBody } from '../../body-value.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
@@ -23,15 +23,15 @@ type WireEvent = EventsResponse[2][number];
 type JobListener = (event: JobEvent) => void;
 
 interface JobLookup {
-  /** The job is dead or gone, so waiting is pointless even if no event of it is retained. */
+  /** True if the job is dead-lettered or gone, so waiting is pointless even if no event of the job is retained. */
   readonly hasEnded: boolean;
   readonly status: JobStatus | undefined;
 }
 
-/** In place of a job id: the listener receives the events of all jobs. */
+/** Used in place of a job ID for a listener that receives the events of all jobs. */
 const ALL_JOBS = -1;
 const FINAL_KINDS: ReadonlySet<JobEvent['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
-/** Programs that log the `reason` of every job that did not complete get a text for these events too. */
+/** Fixed `reason` texts, for applications that log the reason of every job that did not complete. */
 const REASONS = {
   removed: 'the job was removed',
   purged: 'the job was purged',
@@ -40,37 +40,34 @@ const REASONS = {
   released: 'the job was returned to the queue without a failure',
 } as const;
 
-/** How long one command waits for news, ms. Then the next one does. */
 const LONG_POLL_MS = 30_000;
 const BACKOFF_MS = { first: 100, last: 5000 };
 const EVENTS_PER_POLL_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-/** After these errors no second attempt helps. */
 const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
 export class JobEventSubscription {
   readonly #connection: ClusterConnection;
   readonly #target: Destination;
   readonly #onIdle: () => void;
-  /** By job id, so that a purge of many jobs does not call every waiting `result` for each of them. */
+  /** Indexed by job ID, so that purging many jobs does not call every waiting `result()` once per job. */
   readonly #listeners = new Map<number, Set<JobListener>>();
-  /** Number of the last event that was heard; undefined while nobody listens. */
+  /** The sequence number of the last event received. Undefined while there are no listeners. */
   #lastSequence: number | undefined;
-  /** Resolves once nothing can be missed any more. */
+  /** Resolves once the subscription is active, after which no event can be missed. */
   #subscribed: Promise<void> | undefined;
-  /** Ends the command that waits for news. */
   #pollAbort = new AbortController();
 
-  /** `idle`: called when nobody listens any more. */
+  /** `onIdle` is called when the last listener is removed or the subscription ends. */
   constructor(connection: ClusterConnection, target: Destination, onIdle: () => void) {
     this.#connection = connection;
     this.#target = target;
     this.#onIdle = onIdle;
   }
 
-  /** Calls `listener` with all that happens from when this resolves on. Returns a function that removes the listener. */
+  /** Subscribes `listener` to all events after the promise resolves. Resolves with a function that unsubscribes. */
   async listen(listener: JobListener, id = ALL_JOBS): Promise<() => void> {
     checkFunction('the listener', listener);
-    // The same function may listen twice.
+    // Wrap the listener, so that the same function can be registered twice.
     const wrapper = (event: JobEvent) => listener(event);
     const listeners = this.#listeners.get(id) ?? new Set();
     this.#listeners.set(id, listeners.add(wrapper));
@@ -89,7 +86,7 @@ export class JobEventSubscription {
     return unsubscribe;
   }
 
-  /** The last that is known of a job. With `wait_ms` that is its end, if it comes in time. */
+  /** Returns a job's latest status. With `wait_ms`, first waits up to that long for the job to end. */
   async result(
     id: number,
     rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined,
@@ -113,13 +110,13 @@ export class JobEventSubscription {
       if (event.kind === 'missed') void recheck();
       // Deleting a queue purges its jobs and then discards its events, possibly before this client has read them.
       else if (event.kind === 'over') void recheck().then(() => settle(event.error));
-      // The shared subscription can lag, and deliver the death of a job that has been redriven since.
+      // The shared subscription can lag, and deliver a `dead` event for a job that has been redriven since.
       else if (event.kind === 'dead') void recheck(event);
       else if (isFinalStatus(event)) settle(event);
     }, id);
     const removeAbortListener = onAbort(signal, () => settle(abandonedQueryError('CANCELLED', true)));
     this.#connection.timers.set(waitTimer, wait);
-    // It may have ended before anybody listened.
+    // The job may have ended before the subscription began.
     void recheck();
     try {
       const outcome = await settled;
@@ -161,7 +158,7 @@ export class JobEventSubscription {
     this.#onIdle();
   }
 
-  /** Asks for news until nobody listens any more. What is lost on the way is asked for again: so each event is heard once. */
+  /** Polls for events until no listener is left. A lost response is requested again, so each event arrives once. */
   async #pollLoop(signal: AbortSignal): Promise<void> {
     const { timers, random } = this.#connection;
     const backoff = new Backoff(random, BACKOFF_MS.first, BACKOFF_MS.last);
@@ -201,12 +198,12 @@ export class JobEventSubscription {
     return withFallback(run('queue.events'), async () => {
       const response = await run('queue.listen');
       const [last, missed, events] = response;
-      // If the upgrade of the cluster ended during the wait, the response can skip events of the newer kinds.
+      // If a cluster upgrade completed during the wait, the `queue.listen` response can omit events of the newer kinds.
       return after !== null && last - after > missed + events.length ? await run('queue.events') : response;
     });
   }
 
-  /** Listeners run the program's own code, so call them later. */
+  /** Calls the listeners in microtasks, because they run application code. */
   #emit(event: JobEvent): void {
     const name = `queue ${this.#target.name}: a listener`;
     for (const id of 'id' in event ? [ALL_JOBS, event.id] : this.#listeners.keys())

@@ -1,4 +1,4 @@
-/** The messages that this client was given and has yet to decide about, and its workers. When the client closes, these messages go back. */
+/** Tracks a client's unsettled messages and its workers. The messages are requeued when the client closes. */
 
 import { encode } from '../../codec.js';
 import type { ConcordError } from '../../errors.js';
@@ -7,26 +7,25 @@ import { OPERATIONS } from '../../operations.js';
 import { type ClientService, type ClusterConnection, DRAIN_TIMEOUT_MS } from '../session/connection.js';
 import { fullResponse } from '../session/receipts.js';
 
-/** [id, delivery] of a message. */
 export type DeliveryKey = readonly [id: number, delivery: number];
 
-/** Messages that are remembered. A program may never say what became of its messages: older ones are left until their time is up. */
+/** Bounds memory if the application never settles its messages. Older ones are left to their visibility timeout. */
 const TRACKED_MESSAGES_MAX = 10_000;
 
-/** A worker, as its client sees it. */
+/** The methods through which a client notifies its workers. */
 export interface WorkerHooks {
-  /** The session may have ended, or has. */
+  /** Called when the session has ended or may have ended. */
   sessionLost(): void;
-  /** Aborts the running handlers, whose messages the cluster has taken back. */
+  /** Aborts the running handlers, because the cluster has revoked their messages. */
   abortHandlers(error: ConcordError): void;
-  /** The client closes: the worker gives back what it has in hand. */
+  /** Called when the client closes. The worker requeues its messages in flight. */
   close(): void;
 }
 
 export class InFlightMessages implements ClientService {
   readonly connection: ClusterConnection;
   readonly workers = new Set<WorkerHooks>();
-  /** Acknowledgements that wait until others are answered. */
+  /** Ack batchers that have acks waiting to be sent. */
   readonly unsentAcks = new Set<{ flush(): void }>();
   readonly #messages = new Map<DeliveryKey, Destination>();
 
@@ -62,7 +61,7 @@ export class InFlightMessages implements ClientService {
     for (const worker of [...this.workers]) worker.close();
   }
 
-  /** Gives back the messages in hand before the session ends: its end would count as a failure of theirs. */
+  /** Requeues the unsettled messages before the session ends, because its end would count as a failure of each. */
   onDraining(): void {
     for (const acks of this.unsentAcks) acks.flush();
     if (!this.connection.session.isOpen) return;

@@ -1,4 +1,4 @@
-/** Whether a queue keeps what becomes of its jobs. Workers ask that only where handlers return something, and now and then. */
+/** Caches whether a queue retains job results and events. Workers check only if they have a result or progress. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
@@ -6,7 +6,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/receipts.js';
 import { decodeSummary } from './upkeep.js';
 
-/** For how long an answer counts, ms. */
+/** How long the setting is cached, depending on whether retention is on or off. */
 const CACHE_TTL_MS = { on: 30_000, off: 1000 };
 
 export class RetentionCheck {
@@ -42,8 +42,9 @@ export class RetentionCheck {
       if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + CACHE_TTL_MS.on;
       return isEnabled;
     } catch (error) {
-      // A node of an earlier release keeps nothing. When the answer was lost, results are sent, and the queue keeps them or not.
-      // Without permission a result would be rejected, whereas a plain acknowledgement is still allowed.
+      // An earlier release retains nothing. Without permission a result would be rejected, but a plain ack is still
+      // allowed. After any other error, such as a lost response, send results and let the queue decide whether to keep
+      // them.
       return !isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'FORBIDDEN');
     }
   }

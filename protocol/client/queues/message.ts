@@ -1,4 +1,4 @@
-/** Messages that this client was given, and what it tells the cluster about them. */
+/** A message that was delivered to this client, with the commands that ack, nack, extend or reject it. */
 
 import { decodeBody } from '../../body-value.js';
 import { formatReceipt } from '../../delivery.js';
@@ -26,34 +26,32 @@ import { withFallback } from './upkeep.js';
 type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 
-/** A message as it arrives: [id, body, delivery, failures]. */
+/** A delivered message in wire format: [id, body, delivery, failures]. */
 export type WireMessage = FieldValue<QueueOperations['queue.consume']['result']>[number];
 
-/** The queue from which messages are, and the connection to it. */
+/** The queue that delivered a message, with the connection and helpers that are needed to settle the message. */
 export interface QueueContext {
   readonly connection: ClusterConnection;
   readonly inFlight: InFlightMessages;
   readonly target: Destination;
   readonly acks: AckBatcher;
-  /** Whether the queue keeps results. */
   readonly retention: RetentionCheck;
 }
 
-/** A message in hand. */
 export class Delivery<Job> implements Message<Job> {
   readonly id: number;
   readonly body: Job;
   readonly deliveries: number;
   readonly failures: number;
-  /** done: acknowledged. back: given back or rejected. lost: somebody else has it. undefined while the cluster has not answered. */
+  /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
   finalState: 'done' | 'back' | 'lost' | undefined;
-  /** What became of the message, if it was given back or rejected here. */
+  /** The message's new state, if this client nacked or rejected it. */
   outcome: NackResult | undefined;
-  /** The program has decided what becomes of the message. The library tells the cluster, whether anybody waits for the answer or not. */
+  /** True once the application has acked, nacked or rejected. The command is sent even if no caller awaits it. */
   isDecided = false;
   /**
-   * Settles when the cluster has answered the last decision; undefined when there is none to wait for. A failure that
-   * the caller ignored stays here, so that a worker does not acknowledge a job after a failed `nack`.
+   * The pending ack, nack or reject, or undefined if there is none. A failure that the caller ignored stays here, so
+   * that a worker does not ack a job after a failed `nack`.
    */
   settling: Promise<unknown> | undefined;
   readonly #context: QueueContext;
@@ -88,7 +86,7 @@ export class Delivery<Job> implements Message<Job> {
         if (followUps.length > 0) throwInvalid('ack() accepts either `result` or `produce`, not both');
         return this.#sendResult(checkJobValueSize('result', encodeValue(result)), options);
       }
-      // The cluster may refuse what is to be produced. Then the program has to decide again.
+      // The cluster can reject the follow-up messages. The application must then settle the message again.
       const policy = followUps.length === 0 ? ACK_POLICY : {};
       return this.#run('queue.ack', [[[...this.#key]], followUps], options, policy, (value) =>
         this.#checkAckResult((value as AckResults)[0]),
@@ -140,7 +138,6 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
-  /** Acknowledges the message with an encoded result. */
   protected ackWithResult(result: Buffer, options: CallOptions): Promise<unknown> {
     return this.#settle('done', () => this.#sendResult(result, options));
   }
@@ -148,7 +145,7 @@ export class Delivery<Job> implements Message<Job> {
   /** Called just before an acknowledgement, nack or rejection is submitted. */
   protected beforeDecision(): void {}
 
-  /** The promise that `method` returns. If the caller ignores a failure, the process warns once per message. */
+  /** Wraps the promise that `method` returns, so that ignored failures cause one process warning per message. */
   protected warnIfIgnored<T>(method: string, call: Promise<T>, onIgnored?: () => void): Promise<T> {
     return OptionalPromise.of(call, (error) => {
       onIgnored?.();
@@ -161,7 +158,7 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
-  /** Acknowledges the message together with others. Exactly one of the two functions is called. */
+  /** Adds the message's ack to a batch. Exactly one of `done` and `failed` is called. */
   protected acknowledge(
     acks: AckBatcher,
     done: (result: { readonly late: boolean }) => void,
@@ -182,14 +179,13 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
-  /** @throws ConcordError STALE_RECEIPT, NOT_FOUND */
   #checkAckResult(result: AckResults[number] | undefined): { readonly late: boolean } {
     const failure = toAckError(this.target.name, this.#key, result);
     if (failure !== undefined) throw failure;
     return { late: isLateAck(result) };
   }
 
-  /** The hot path, so it avoids the cost of `optional`. An ignored failure only means that the message is redelivered. */
+  /** Avoids the cost of `warnIfIgnored` on this hot path. An ignored failure only causes a redelivery. */
   #ackInBatch(): Promise<{ readonly late: boolean }> {
     const send = () =>
       new Promise<{ readonly late: boolean }>((resolve, reject) =>
@@ -237,7 +233,7 @@ export class Delivery<Job> implements Message<Job> {
     }
   }
 
-  /** Looks what an error means for the message: somebody else has it, or the decision was refused and another one is needed. */
+  /** After a definite error, marks the message as lost to this client, or as needing to be settled again. */
   #onError(error: unknown): void {
     if (!(error instanceof ConcordError) || !error.definite) return;
     if (error.code === 'STALE_RECEIPT' || error.code === 'NOT_FOUND') this.#markEnded('lost');
@@ -289,7 +285,7 @@ function encodeFollowUp(followUp: FollowUpMessage): [string, Buffer, number, num
   ];
 }
 
-/** The message and the stack trace of any thrown value, truncated to their limits. */
+/** Returns the message and stack trace of any thrown value, truncated to their limits. */
 export function describeError(error: unknown): [reason: string, stack: string] {
   // An application can throw an object whose properties are not strings, or whose getters throw.
   try {

@@ -10,7 +10,7 @@ export class OptionalPromise<T> extends Promise<T> {
   /** Settles as `source` does. Calls `onIgnored` if `source` rejects and the caller has attached no handler. */
   static of<T>(source: Promise<T>, onIgnored: (error: unknown) => void): OptionalPromise<T> {
     const promise = new OptionalPromise<T>((resolve) => resolve(source));
-    // This runs at least two microtasks from now, and `await` attaches its handler after one.
+    // This handler runs at least two microtasks from now, and the caller's `await` attaches its own after one.
     Promise.prototype.then.call(promise, undefined, (error: unknown) => {
       if (!promise.#isObserved) onIgnored(error);
     });

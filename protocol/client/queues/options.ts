@@ -36,7 +36,7 @@ const PRODUCE_ALIASES = {
   max_deliver: 'settings({ max_deliver })',
   attempts: 'settings({ max_deliver })',
 };
-/** `enqueue` has none of the options of `produce`. */
+/** `enqueue` accepts none of the options of `produce`, so each of them maps to a hint to call `produce`. */
 const ENQUEUE_ALIASES = Object.fromEntries([
   ...Object.keys(PRODUCE_ONLY).map((key) => [key, `produce(value, { ${key} })`]),
   ...Object.entries(PRODUCE_ALIASES).map(([alias, suggestion]) => [
@@ -101,7 +101,7 @@ const SETTINGS_ALIASES = {
 const STATE_ALIASES = { status: 'state', type: 'state', types: 'state', kind: 'state' };
 const DEAD_KEYS: KeysOf<Omit<PeekOptions, 'state'>> = { n: true, after: true, ...CALL_KEYS };
 const PEEK_KEYS: KeysOf<PeekOptions> = { state: true, ...DEAD_KEYS };
-/** If `purge` ignored one of these, it would remove more than the caller intended. */
+/** Filters that `purge` must reject, because ignoring one would remove more messages than the caller intended. */
 const PURGE_ALIASES = {
   ...STATE_ALIASES,
   ...Object.fromEntries(['dead', 'failed', 'delayed', 'ready', 'waiting'].map((state) => [state, 'state'])),

@@ -2,7 +2,7 @@
 import type { CallOptions } from '../session/types.js';
 import type { RetentionCheck } from './keeping.js';
 
-/** If more reports than this wait to be sent, only the latest is sent. */
+/** If more progress reports than this are waiting to be sent, only the latest is sent. */
 const PENDING_REPORTS_MAX = 8;
 
 /** Must submit the command before it returns, so that a later acknowledgement cannot overtake the report. */
@@ -18,7 +18,7 @@ interface PendingReport {
 export class ProgressReporter {
   readonly #retention: RetentionCheck;
   readonly #send: SendProgress;
-  /** Reports that wait for the queue's settings, or for the responses to earlier reports. */
+  /** Progress reports that are waiting for the queue's retention setting, or for responses to earlier reports. */
   readonly #pending: PendingReport[] = [];
   #hasOverflowed = false;
   #isRunning = false;
@@ -28,7 +28,7 @@ export class ProgressReporter {
     this.#send = send;
   }
 
-  /** Resolves when the cluster has this report or a later one, or if the queue keeps no events. */
+  /** Resolves when the cluster has this report or a later one, or if the queue retains no events. */
   report(value: Buffer, options: CallOptions | undefined): Promise<void> {
     const last = this.#pending[PENDING_REPORTS_MAX - 1];
     if (last !== undefined) {

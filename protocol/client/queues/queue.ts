@@ -1,4 +1,4 @@
-/** Queues as programs see them: a handle for each, which takes and returns values, and the shard that keeps it. */
+/** Implements `cluster.queue()`: a handle for each queue, which encodes values and sends commands to its shard. */
 
 import { decodeBody } from '../../body-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
@@ -44,18 +44,18 @@ import type {
 import { RemoteQueueAdmin } from './upkeep.js';
 import { QueueWorker } from './worker.js';
 
-/** A cluster that could not lend messages is asked again after this, ms: by then its nodes may have been updated. */
+/** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
 const TAKE_RETRY_MS = 10_000;
 
-/** All queues of a cluster. To be used once the number of shards is known. */
+/** The state that all queue handles of a client share. It must not be used until the number of shards is known. */
 export class QueueService {
   readonly connection: ClusterConnection;
   readonly inFlight: InFlightMessages;
   readonly enqueues: EnqueueBatcher;
   readonly #events = new Map<string, JobEventSubscription>();
-  /** Until this time, monotonic ms, messages are not lent: a node of the cluster is of an earlier release, which cannot do that. */
+  /** Until this monotonic time, `dequeue` avoids `queue.take`, because a node runs a release that lacks it. */
   #legacyUntil_ms = 0;
-  /** The queue `default`, which most programs ask for again and again. */
+  /** The handle of the queue `ensureDefaultQueue`, cached because most applications request it repeatedly. */
   #defaultQueue: { readonly target: Destination; readonly queue: Queue } | undefined;
 
   constructor(connection: ClusterConnection) {
@@ -64,7 +64,7 @@ export class QueueService {
     this.enqueues = new EnqueueBatcher(connection);
   }
 
-  /** What becomes of the jobs of a queue: all who listen share it. */
+  /** Returns the job event subscription that all listeners of a queue share. */
   eventsOf(target: Destination): JobEventSubscription {
     const existing = this.#events.get(target.name);
     if (existing !== undefined) return existing;
@@ -73,21 +73,21 @@ export class QueueService {
     return created;
   }
 
-  /** The handle of a queue. If the name is wrong, its calls fail. */
+  /** Returns a queue's handle. If the name is invalid, the handle's methods fail instead of this call. */
   handleFor<Job>(name: string): Queue<Job> {
-    // The program says of which type the values are.
+    // The cast is unchecked, because the application declares the type of the message bodies.
     return name === DEFAULT_QUEUE
       ? (this.#ensureDefaultQueue().queue as Queue<never>)
       : new QueueHandle(() => this.targetOf(name), this);
   }
 
-  /** The group that keeps a queue. '' stands for the queue `default`. @throws ConcordError INVALID */
+  /** Returns the shard and name of a queue. '' selects the queue `ensureDefaultQueue`. @throws ConcordError INVALID */
   targetOf(name: string): Destination {
     if (name === DEFAULT_QUEUE || name === '') return this.#ensureDefaultQueue().target;
     return routeQueue(checkName('the queue name', name), this.connection.links.shards);
   }
 
-  /** Takes the first message. It is lent until this client has confirmed it. Nodes of an earlier release give it for good at once. */
+  /** Dequeues a message, which stays reserved until this client confirms receipt. Earlier releases just remove it. */
   async dequeue<T>(
     target: Destination,
     argument: ArgumentOf<'queue.dequeue'>,
@@ -117,7 +117,7 @@ export class QueueService {
   }
 }
 
-/** A queue by its name. Its functions may be used without it: `const { enqueue } = cluster.queue()`. */
+/** A queue handle. Its methods are bound, so they can be destructured: `const { enqueue } = cluster.queue()`. */
 class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly #target: () => Destination;
   readonly #queues: QueueService;
@@ -222,7 +222,6 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   ): Promise<JobStatus | undefined> =>
     await this.#queues.eventsOf(this.#target()).result(checkMessageId(id), QUEUE_OPTIONS.result.check(options));
 
-  /** @throws ConcordError INVALID */
   #context(): QueueContext {
     if (this.#cachedContext !== undefined) return this.#cachedContext;
     const target = this.#target();
@@ -233,7 +232,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return this.#cachedContext;
   }
 
-  /** The options of a call that may wait for a message, and `wait_ms`. @throws ConcordError INVALID */
+  /** Returns the call options, with a timeout that allows for `wait_ms`, and `wait_ms` itself. */
   #parseWaitOptions(rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined): [CallOptions, number] {
     const options = checkOptions(rawOptions);
     const wait_ms = checkWait(options.wait_ms, 0);

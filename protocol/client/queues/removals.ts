@@ -1,6 +1,6 @@
 /**
- * Aborts the handlers of a worker whose jobs were removed or purged, or were taken back with its permission. It polls,
- * because a queue need not keep events. Only jobs that have run for a whole interval are included, so a worker with
+ * Aborts a worker's handlers if their jobs were removed or purged, or if the worker's permission was revoked. It polls,
+ * because a queue need not retain events. Only jobs that have run for a whole interval are checked, so a worker with
  * short jobs sends nothing.
  */
 import { CallbackTimer, UNSET_SLOT } from '../../alarms.js';
@@ -11,7 +11,7 @@ import type { QueueContext } from './message.js';
 import type { WorkerTask } from './task.js';
 
 const POLL_INTERVAL_MS = 1000;
-/** The interval while the nodes run release 0.2.0, which cannot answer. */
+/** The poll interval while the nodes run release 0.2.0, which does not support the query. */
 const LEGACY_POLL_INTERVAL_MS = 30_000;
 const IDS_PER_QUERY_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
@@ -24,13 +24,13 @@ export class RemovalPoller<Job> {
   #isPolling = false;
   #isStopped = false;
 
-  /** `running`: the worker's own set of tasks whose handlers are running. */
+  /** `running` is the worker's live set of tasks whose handlers are running. */
   constructor(context: QueueContext, running: ReadonlySet<WorkerTask<Job>>) {
     this.#context = context;
     this.#running = running;
   }
 
-  /** Must be called after handlers have started. The timer then runs until no handler does. */
+  /** Must be called after handlers have started. Polling then continues until no handler is running. */
   watch(interval_ms = POLL_INTERVAL_MS): void {
     if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
     this.#candidates = [...this.#running];
@@ -72,7 +72,7 @@ export class RemovalPoller<Job> {
       }
   }
 
-  /** False once the handler has settled the job itself: its own acknowledgement also removes the message. */
+  /** False once the handler has settled the job, because the handler's own ack also removes the message. */
   #isActive(task: WorkerTask<Job>): boolean {
     const isSettled =
       task.isDecided || task.settling !== undefined || task.finalState === 'done' || task.finalState === 'back';

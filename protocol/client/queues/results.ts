@@ -1,6 +1,6 @@
 /**
- * Job results as they are stored. In place of a result that cannot be stored, a worker stores the reason, as a
- * MessagePack extension that no application value encodes to. Nodes treat both as opaque bytes.
+ * The stored format of job results. If a result cannot be stored, a worker stores the reason instead, as a MessagePack
+ * extension that no application value encodes to. Nodes treat both as opaque bytes.
  */
 import { decodeBody } from '../../body-value.js';
 import { ConcordError } from '../../errors.js';
@@ -9,7 +9,7 @@ import { QUEUE_SERVICE } from '../../services/queues.js';
 
 const VALUE_BYTES_MAX = QUEUE_SERVICE.limits.job_value_bytes_max.value;
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
-/** ext 16: the lead byte, two bytes of length, and the type. */
+/** The MessagePack ext 16 header consists of this byte, two length bytes and the extension type. */
 const EXT_16 = 0xc8;
 const HEADER_BYTES = 4;
 const RESULT_ERROR_TYPE = 1;
@@ -24,13 +24,13 @@ export function checkJobValueSize(kind: 'result' | 'progress', bytes: Buffer): B
   );
 }
 
-/** The bytes that are stored in place of a result. */
+/** Encodes the reason why a job's result could not be stored. The bytes are stored in place of the result. */
 export function encodeResultError(reason: string): Buffer {
   const text = Buffer.from(clipText(reason, REASON_LENGTH_MAX));
   return Buffer.concat([Buffer.from([EXT_16, text.length >> 8, text.length & 0xff, RESULT_ERROR_TYPE]), text]);
 }
 
-/** The fields of a `completed` event. `bytes` is null if the job returned nothing. */
+/** Decodes the fields of a `completed` event. `bytes` is null if the job returned nothing. */
 export function decodeResult(bytes: Buffer | null): { readonly value: unknown; readonly resultError?: string } {
   if (bytes === null) return { value: undefined };
   if (bytes[0] !== EXT_16 || bytes[HEADER_BYTES - 1] !== RESULT_ERROR_TYPE) return { value: decodeBody(bytes) };

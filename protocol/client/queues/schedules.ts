@@ -1,4 +1,4 @@
-/** Schedules of a queue: what is to be produced at certain times, one for each name. The cluster keeps them and needs no program for them. */
+/** Sets and lists a queue's named schedules. The cluster stores them and produces their jobs without any client. */
 import { decodeBody } from '../../body-value.js';
 
 import type { Destination } from '../../groups.js';
@@ -17,7 +17,7 @@ type ScheduleConnection = Pick<ClusterConnection, 'runAt' | 'readAt'>;
 
 const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
-/** Makes a schedule, or changes the one of that name. @throws ConcordError INVALID */
+/** Creates a schedule, or replaces the one with the same name. @throws ConcordError INVALID */
 export async function setSchedule(
   connection: ScheduleConnection,
   target: Destination,
@@ -51,7 +51,7 @@ export async function setSchedule(
   );
 }
 
-/** All schedules of a queue, by name. */
+/** Returns all schedules of a queue, ordered by name. */
 export async function listSchedules<Job>(
   connection: ScheduleConnection,
   target: Destination,

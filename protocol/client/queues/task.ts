@@ -1,4 +1,4 @@
-/** A message that a worker has in hand. It stays with the worker for as long as the handler runs, or up to a limit. */
+/** A message that a worker is processing. The worker keeps it while the handler runs, up to the job timeout. */
 
 import { CallbackTimer } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
@@ -15,18 +15,17 @@ import { ProgressReporter } from './progress.js';
 import { checkJobValueSize, encodeResultError } from './results.js';
 import type { Task } from './types.js';
 
-/** Time for which a message without a limit is asked for, ms: it ends earlier, when the handler returns or the session ends. */
+/** The visibility timeout of a job without `limit_ms`. The delivery still ends with the handler or the session. */
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
-/** After this part of the time it is extended. */
+/** The fraction of the visibility timeout after which the worker extends it. */
 const EXTEND_FRACTION = 1 / 3;
-/** Pause before the next attempt to extend it, ms. */
 const EXTEND_RETRY_MS = 3000;
-/** When the session may have ended, somebody else may have the message. If that is not known after this time, ms, the handler is told to stop. */
+/** If the session may have ended, the handler is aborted unless the cluster confirms the delivery within this time. */
 const RECONFIRM_TIMEOUT_MS = 30_000;
-/** At the limit this client says that the message has failed. In case it is busy then, the cluster does so later by this part and time. */
+/** The client reports a job timeout itself. If it is too busy, the cluster fails the job after this extra margin. */
 const TIMEOUT_MARGIN = { fraction: 0.05, ms: 1000 };
 
-/** Time for which a message with this limit is asked for, ms. 0: it has no limit. */
+/** Returns the visibility timeout to request for a job timeout of `limit_ms` (0: no limit), in ms. */
 export function visibilityFor(limit_ms: number): number {
   return limit_ms === 0
     ? VISIBILITY_MS_MAX
@@ -34,26 +33,25 @@ export function visibilityFor(limit_ms: number): number {
 }
 
 export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
-  /** The job was removed from its queue while the handler was running. */
+  /** True if the job was removed from its queue while the handler was running. */
   isRemoved = false;
   readonly #context: QueueContext;
   readonly #acks: AckBatcher;
   readonly #limit_ms: number;
-  /** Made when the handler asks for the signal: most handlers do not. */
+  /** Created lazily, because most handlers never access `task.signal`. */
   #abortController: AbortController | undefined;
-  /** Why the work was aborted, or undefined. */
   #abortReason: { readonly error: unknown } | undefined;
   readonly #timer = new CallbackTimer(() => void this.#onTimer());
-  /** When the limit is reached, monotonic ms; Infinity without a limit. */
+  /** The monotonic time of the job timeout, or Infinity if there is none. */
   #deadline_ms: number;
-  /** Until this time, monotonic ms, nobody else is given the message. */
+  /** The monotonic time until which the message cannot be redelivered to another worker. */
   #reservedUntil_ms: number;
   #rejectOnTimeout: ((error: ConcordError) => void) | undefined;
-  /** Created by the first report: most handlers report no progress. */
+  /** Created lazily, because most handlers report no progress. */
   #reporter: ProgressReporter | undefined;
   #lastReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
 
-  /** `acks`: acknowledge it when the handler has returned. `limit_ms`: time that the handler has; 0: no limit. `now_ms`: when the message came. */
+  /** `limit_ms` is the job timeout (0: none), and `now_ms` is the time at which the message arrived. */
   constructor(context: QueueContext, acks: AckBatcher, message: WireMessage, limit_ms: number, now_ms: number) {
     super(context, message);
     this.#context = context;
@@ -75,12 +73,12 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     return this.#abortReason !== undefined;
   }
 
-  /** The work was aborted, and the handler may have seen that. */
+  /** True if the task was aborted and the handler has accessed `task.signal`, so it may have seen the abort. */
   get mayHaveSeenAbort(): boolean {
     return this.#abortReason !== undefined && this.#abortController !== undefined;
   }
 
-  /** The result of the handler. At the limit it rejects instead, whatever the handler does. */
+  /** Returns the handler's result, or rejects at the job timeout even if the handler is still running. */
   withTimeout(result: unknown): unknown {
     if (this.#limit_ms === 0) return result;
     return Promise.race([
@@ -91,15 +89,15 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     ]);
   }
 
-  /** The handler has returned. Exactly one of the two functions is called, however long that takes. */
+  /** Acks the job after its handler has returned. Exactly one of `done` and `failed` is called, with no timeout. */
   finish(done: (result: { readonly late: boolean }) => void, failed: (error: unknown) => void): void {
     this.acknowledge(this.#acks, done, failed);
   }
 
   /**
-   * Acknowledges the job with its handler's result. If the result cannot be stored, the job must still complete, because
-   * its side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
-   * @throws the reason why the result was not stored; `ended` says whether the job has completed
+   * Acks the job with its handler's result. If the result cannot be stored, the job must still complete, because its
+   * side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
+   * @throws the reason why the result was not stored; `finalState` shows whether the job has completed
    */
   async finishWithResult(result: unknown, options: CallOptions): Promise<void> {
     try {
@@ -138,7 +136,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     }
   }
 
-  /** This worker has acknowledged, returned or rejected the job, so its progress no longer matters. */
+  /** True once this worker has acked, nacked or rejected the job, so that its progress no longer matters. */
   get #isSettled(): boolean {
     return this.isDecided || this.finalState === 'done' || this.finalState === 'back';
   }
@@ -147,7 +145,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     return this.finalState === undefined && !this.isDecided;
   }
 
-  /** As `Message.extend`, but never shortens the time. */
+  /** Like `Message.extend`, but never shortens the visibility timeout or the job timeout. */
   protected override async extendVisibility(
     visibility_ms: number | undefined,
     options: CallOptions | undefined,
@@ -166,28 +164,28 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     return Math.ceil(limit_ms);
   }
 
-  /** Tells the handler that its work is in vain, or has no more time. */
+  /** Aborts the handler's signal and stops extending the visibility timeout. */
   abort(error: unknown): void {
     this.stopExtending();
     this.#abortReason ??= { error };
     this.#abortController?.abort(error);
   }
 
-  /** Aborts the signal of a removed job. Unlike `abort`, it keeps `limit_ms` in force for a handler that goes on. */
+  /** Aborts the signal of a removed job. Unlike `abort`, it still enforces `limit_ms` if the handler continues. */
   cancel(error: ConcordError): void {
     this.isRemoved = true;
     this.#abortReason ??= { error };
     this.#abortController?.abort(error);
   }
 
-  /** From now on the message is extended in time, and the work ends at its limit. Does nothing when the message is done. */
+  /** Sets the timer for the next visibility extension or the job timeout. Does nothing if the message is settled. */
   scheduleExtension(): void {
     if (!this.#shouldExtend) return;
     const left_ms = this.#deadline_ms - this.#context.connection.timers.now();
     this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_FRACTION));
   }
 
-  /** The session may have ended, and somebody else may have the message: asks the cluster at once. */
+  /** Checks with the cluster immediately, because the message may have been redelivered if the session has ended. */
   sessionLost(): void {
     if (!this.#shouldExtend) return;
     this.#reservedUntil_ms = Math.min(
@@ -197,7 +195,6 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     this.#setTimer(0);
   }
 
-  /** The message is not extended any more. */
   stopExtending(): void {
     this.#reservedUntil_ms = Number.NEGATIVE_INFINITY;
     this.#context.connection.timers.clear(this.#timer);
@@ -224,7 +221,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       return;
     }
     try {
-      // Ask even when the time is up: if nobody else was given the message, it is ours again. The limit stays where it is.
+      // Try even after the visibility timeout: that succeeds unless the message was redelivered. The job timeout stays.
       const left_ms = this.#limit_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#deadline_ms - now_ms);
       await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS) });
     } catch (error) {

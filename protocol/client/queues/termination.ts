@@ -1,6 +1,6 @@
 /**
- * How this process ends on SIGTERM and SIGINT. While workers listen, the first signal does not end the process at once: the workers finish first. The second
- * signal acts as it would without workers.
+ * Handles SIGTERM and SIGINT for workers. While workers are running, the first signal starts their graceful shutdown
+ * instead of ending the process. A second signal has the effect that it would have without workers.
  */
 import { constants } from 'node:os';
 import timers from 'node:timers';
@@ -9,10 +9,9 @@ import { afterDuplicateSignals } from '../../signal-echoes.js';
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 type Signal = (typeof SIGNALS)[number];
 
-/** Time that the program has to end by itself after all workers have finished, ms. */
+/** How long the application has to exit on its own after all workers have finished. */
 const EXIT_GRACE_MS = 5000;
 
-/** The part of `process` that is used here. */
 export interface SignalProcess {
   on(signal: Signal, listener: (signal: Signal) => void): unknown;
   off(signal: Signal, listener: (signal: Signal) => void): unknown;
@@ -22,10 +21,9 @@ export interface SignalProcess {
   exit(code: number): unknown;
 }
 
-/** Whether the process is to end, and who wants to know. */
 interface ShutdownRequest {
   readonly signal: Signal;
-  /** A signal that comes now only repeats the first. */
+  /** True shortly after the first signal, while another signal is treated as a duplicate of the first. */
   ignoresDuplicates: boolean;
 }
 
@@ -33,7 +31,7 @@ export class ShutdownSignals {
   readonly #process: SignalProcess;
   readonly #exitGrace_ms: number;
   readonly #listeners = new Set<() => void>();
-  /** Set from the first signal on. */
+  /** Set when the first signal arrives. */
   #request: ShutdownRequest | undefined;
 
   constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS) {
@@ -41,10 +39,14 @@ export class ShutdownSignals {
     this.#exitGrace_ms = exitGrace_ms;
   }
 
-  /** Calls `told` when the process is to end; soon, if a signal has come already. Returns a function to be called when all work is finished. */
+  /**
+   * Calls `onShutdown` at the first signal, or soon if a signal has already arrived. Returns a function that the caller
+   * must call when its work has finished.
+   */
   listen(onShutdown: () => void): () => void {
     if (this.#request !== undefined) {
-      // This listener has nothing to finish, so the end does not wait for it. It is told by a timer: a program may start a worker whenever one has ended.
+      // A late listener has nothing to finish, so the exit does not wait for it. Notify it from the event loop, because
+      // an application may start a new worker whenever one ends.
       const immediate = timers.setImmediate(onShutdown);
       return () => timers.clearImmediate(immediate);
     }
@@ -67,7 +69,7 @@ export class ShutdownSignals {
     this.#request = request;
     afterDuplicateSignals(() => {
       request.ignoresDuplicates = false;
-      // The system deals with the next signal. But it does nothing to process 1 of a container, which has to listen itself.
+      // Let the OS handle the next signal, except as PID 1 of a container, for which signals have no default action.
       if (this.#request === request && this.#process.pid !== 1) this.#removeHandlers();
     });
     for (const listener of [...this.#listeners]) listener();
@@ -77,7 +79,7 @@ export class ShutdownSignals {
     for (const signal of SIGNALS) this.#process.off(signal, this.#onSignal);
   }
 
-  /** Ends a program that would not end by itself, because it has open connections for instance. */
+  /** Ends the process after a delay if it has not exited on its own, for example because of open connections. */
   #scheduleExit(request: ShutdownRequest): void {
     const onTimeout = () => {
       if (this.#request === request) this.#terminate(request.signal);
@@ -88,7 +90,7 @@ export class ShutdownSignals {
   #terminate(signal: Signal): void {
     this.#request = undefined;
     this.#removeHandlers();
-    // The program has listeners of its own, and lets the process go on. Then workers may also begin from now on.
+    // If the application has its own signal listeners, let the process continue. New workers can then start again.
     if (this.#process.listenerCount(signal) > 0) return;
     const { pid } = this.#process;
     if (pid === 1) this.#process.exit(128 + constants.signals[signal]);
@@ -96,5 +98,4 @@ export class ShutdownSignals {
   }
 }
 
-/** The end of this process. */
 export const shutdownSignals = new ShutdownSignals(process);

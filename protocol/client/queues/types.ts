@@ -9,10 +9,7 @@ export interface ProduceOptions extends CallOptions {
   readonly delay_ms?: number;
   /** The message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
-  /**
-   * Removes the message if it has not been delivered within this many milliseconds after the end of its delay. Default:
-   * 0 (no expiry).
-   */
+  /** Removes the message if it is still undelivered this many milliseconds after its delay. Default: 0 (no expiry). */
   readonly expire_ms?: number;
   /**
    * The message group. Jobs of one message group run one at a time, in the order in which they were produced: the next
@@ -44,10 +41,7 @@ export interface ConsumeOptions extends CallOptions {
 export interface ProduceResult {
   /** The message id. For a duplicate, this is the id of the original message. */
   readonly id: number;
-  /**
-   * True if nothing was added, because a message with the same `dedup` id was produced within the queue's deduplication
-   * window.
-   */
+  /** True if nothing was added, because the same `dedup` id was used within the queue's deduplication window. */
   readonly duplicate: boolean;
 }
 
@@ -68,10 +62,7 @@ export interface FollowUpMessage {
 
 /** The state of a message after it was returned to its queue, for example by `message.nack()`. */
 export interface NackResult {
-  /**
-   * The message's new state. `dead` means that it is in the dead-letter queue, and is not delivered again until it is
-   * redriven.
-   */
+  /** The message's new state. A `dead` message is in the dead-letter queue, and is not delivered until redriven. */
   readonly state: MessageState;
   /** The time until the message can be redelivered, in milliseconds. */
   readonly again_ms: number;
@@ -90,10 +81,7 @@ export interface AckOptions extends CallOptions {
 
 /** Options of `message.nack()`. */
 export interface NackOptions extends CallOptions {
-  /**
-   * The delay before the message is redelivered, in milliseconds. Default: exponential backoff, or no delay with
-   * `release`.
-   */
+  /** The delay before redelivery, in milliseconds. Default: exponential backoff, or no delay with `release`. */
   readonly delay_ms?: number;
   /** If true, the message is requeued without counting a failure. Default: false. */
   readonly release?: boolean;
@@ -273,10 +261,7 @@ export interface QueueSettings {
    * retried without limit. Default: 5.
    */
   readonly max_deliver: number;
-  /**
-   * The visibility timeout for `consume()` calls that do not set their own, in milliseconds, up to 12 hours. Default:
-   * 30,000.
-   */
+  /** The visibility timeout of `consume()` calls that set none, in milliseconds, up to 12 hours. Default: 30,000. */
   readonly visibility_ms: number;
   /** How long the queue remembers a `dedup` id, in milliseconds. Default: 300,000 (5 minutes). */
   readonly dedup_window_ms: number;
@@ -284,10 +269,7 @@ export interface QueueSettings {
   readonly paused: boolean;
   /** The retention period of job results and events, in milliseconds. Default: 0 (not retained). */
   readonly keep_ms: number;
-  /**
-   * The rate limit: the maximum number of deliveries in any one second, over all workers, up to 100,000. Default: 0 (no
-   * limit).
-   */
+  /** The rate limit: maximum deliveries in any one second over all workers, up to 100,000. Default: 0 (no limit). */
   readonly rate: number;
 }
 
@@ -374,10 +356,7 @@ export interface QueueAdmin<Job = unknown> {
    * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
   remove(id: number, options?: CallOptions): Promise<MessageState>;
-  /**
-   * Stops deliveries from the queue, for all clients. Messages in flight can still be completed, and producers can
-   * still add messages.
-   */
+  /** Stops deliveries for all clients. Messages in flight can still complete, and producers can still add messages. */
   pause(options?: CallOptions): Promise<void>;
   /** Resumes deliveries from a paused queue. */
   resume(options?: CallOptions): Promise<void>;
@@ -414,17 +393,11 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly name: string;
   /** The body of each job that the schedule produces. */
   readonly body: Job;
-  /**
-   * What happens to runs that are more than a minute overdue. `once`: one job replaces all of them. `skip`: no job is
-   * produced for them.
-   */
+  /** The policy for runs that are over a minute overdue. `once`: one job replaces them all. `skip`: none is run. */
   readonly missed: 'once' | 'skip';
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. */
   readonly priority: number;
-  /**
-   * The time until the next run, in milliseconds. For a cron schedule, it is null for a moment after the schedule is
-   * set or has run.
-   */
+  /** Milliseconds until the next run. For a cron schedule, it is briefly null after the schedule is set or has run. */
   readonly next_ms: number | null;
   /**
    * Present if the schedule cannot run, for example because the leader does not know its time zone, or if it may run at
@@ -454,9 +427,7 @@ export type JobStatus = {
       readonly kind: 'completed';
       /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
       readonly value: unknown;
-      /**
-       * Why the handler's return value could not be stored, for example because it exceeds 64 KiB. Absent otherwise.
-       */
+      /** Why the handler's return value was not stored, for example because it exceeds 64 KiB. Absent otherwise. */
       readonly resultError?: string;
     }
   | {
@@ -472,9 +443,7 @@ export type JobStatus = {
       readonly reason: string;
     }
   | {
-      /**
-       * The job has ended without a result: by `remove()`, by `purge()` or deletion of its queue, or by `expire_ms`.
-       */
+      /** The job ended without a result: by `remove()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
       readonly kind: 'removed' | 'purged' | 'expired';
       /** A fixed description of the event, such as `the job was removed`. */
       readonly reason: string;
@@ -500,10 +469,7 @@ export type JobEvent =
       readonly count: number;
     }
   | {
-      /**
-       * The subscription has ended, for example because the client was closed or the queue no longer retains events. No
-       * events follow.
-       */
+      /** The final event: the subscription has ended, such as after the client closed or retention was disabled. */
       readonly kind: 'over';
       /** Why the subscription ended. */
       readonly error: ConcordError;

@@ -1,4 +1,4 @@
-/** A queue as people care for it: what is in it, what has failed, what is set for it. */
+/** The methods that inspect and administer a queue: counts, peeking, dead letters, purging and settings. */
 
 import { decodeBody } from '../../body-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
@@ -31,10 +31,9 @@ type PeekedRow = ResultOf<'queue.peek'>[number];
 type NamedSettings = ResultOf<'queue.settings'>;
 type BulkResult = ResultOf<'queue.purge'>;
 
-/** Messages that are shown when nobody says how many. */
 const DEFAULT_PEEK_COUNT = 20;
 const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
-/** The last version of log entries without `queue.configure`: that of release 0.2.0. */
+/** The log entry format version of release 0.2.0, which is the last version without `queue.configure`. */
 const LEGACY_VERSION = 3;
 const U32_MAX = 2 ** 32 - 1;
 
@@ -42,7 +41,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
   readonly #target: () => Destination;
 
-  /** `place`: returns where the queue is. @throws ConcordError INVALID */
+  /** `target` returns the queue's shard and name, or throws INVALID if the name is invalid. */
   constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => Destination) {
     this.#connection = connection;
     this.#target = target;
@@ -77,7 +76,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
 
   readonly purge = async (rawOptions?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
     const { state, ...options } = checkOptions(rawOptions);
-    // Under whatever key a state is given, ignoring it would purge live jobs.
+    // Reject a state that is passed under any other option name, because ignoring it would purge live jobs.
     const [key] = Object.entries(options).find(([, value]) => MESSAGE_STATES.includes(value as MessageState)) ?? [];
     if (key !== undefined && !state) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
     QUEUE_OPTIONS.purge.check(rawOptions);
@@ -143,7 +142,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     }
   }
 
-  /** Purges on release 0.2.0, which counts no message as blocked. */
+  /** Purges a queue on release 0.2.0, which has no `blocked` state. */
   async #purgeLegacy(state: MessageState | '', options: CallOptions): Promise<number> {
     if (state === 'blocked') return 0;
     for (let count = 0; ; ) {
@@ -153,7 +152,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     }
   }
 
-  /** Sets what nodes of an earlier release do not know. 0 is what they do anyway. */
+  /** Changes a setting that an earlier release may lack. A value of 0 succeeds there, because it means "off". */
   async #setIfSupported(
     name: 'queue.keep' | 'queue.rate',
     value: number,
@@ -201,7 +200,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     );
   }
 
-  /** Large messages come one by one: an answer may hold fewer than there are. */
+  /** Reads page by page, because a response can hold fewer messages than requested if they are large. */
   async #peekRows(rawOptions: PeekOptions | undefined): Promise<PeekedRow[]> {
     const { state, n, after, ...options } = checkOptions(rawOptions);
     const limit = checkInteger('`n`', n ?? DEFAULT_PEEK_COUNT, 1, U32_MAX);
@@ -230,7 +229,7 @@ export async function withFallback<T>(request: Promise<T>, fallback: () => Promi
   }
 }
 
-/** Decodes the response to `queue.find`, in which `delayed` includes the blocked messages. */
+/** Decodes the response to `queue.find`, whose `delayed` count includes the blocked messages. */
 export function decodeSummary(summary: WireQueueSummary) {
   const [ready, delayed, taken, dead, oldest_ms, workers, positional, keep_ms, rate, blocked = 0] = summary;
   return {
@@ -239,20 +238,20 @@ export function decodeSummary(summary: WireQueueSummary) {
   };
 }
 
-/** Reads one page of messages with the operation that the state needs and the cluster knows. */
+/** Reads one page of messages, with an operation that supports the requested state and that the cluster knows. */
 export function peekPage(
   [state]: ArgumentOf<'queue.peek'>,
   read: (name: 'queue.peek' | 'queue.look') => Promise<PeekedRow[]>,
 ): Promise<PeekedRow[]> {
   if (state === 'ready' || state === 'taken' || state === 'dead') return read('queue.look');
-  // Release 0.2.0 counts no message as blocked.
+  // Release 0.2.0 has no `blocked` state.
   return withFallback(read('queue.peek'), async () => (state === 'blocked' ? [] : await read('queue.look')));
 }
 
-/** This many stacks of the maximum length fit one response. */
+/** The number of maximum-length stack traces that fit in one response. */
 const STACKS_PER_PAGE = 170;
 
-/** Where the errors arose after which these messages were dead, '' where nobody has said so. `read` asks for some of them. */
+/** Returns the stack trace of each dead letter's last error, or '' if it has none. `read` fetches one page. */
 export async function fetchStacks(
   ids: readonly number[],
   read: (argument: ArgumentOf<'queue.stacks'>) => Promise<string[]>,
@@ -282,7 +281,7 @@ function toQueuedMessage<Job>([
   return { id, state, body: decodeBody(body) as Job, deliveries, failures, priority, until_ms, reason };
 }
 
-/** Converts a caller's value to the one that a shard stores. @throws ConcordError INVALID */
+/** Converts a setting from the caller's value to the value that a shard stores. @throws ConcordError INVALID */
 function encodeSetting(name: string, setting: QueueSettingDeclaration, value: QueueSettingValue): QueueSettingValue {
   if (setting.type === 'flag')
     return typeof value === 'boolean'
@@ -293,7 +292,6 @@ function encodeSetting(name: string, setting: QueueSettingDeclaration, value: Qu
   return number === 0 && off !== undefined ? off.value : checkInteger(`\`${name}\``, number, min, max);
 }
 
-/** @throws ConcordError INVALID */
 function checkState(state: MessageState | null | undefined): MessageState | '' {
   if (state === undefined || state === null || MESSAGE_STATES.includes(state)) return state ?? '';
   return throwInvalid(`\`state\` must be one of ${MESSAGE_STATES.join(', ')}, got ${describeValue(state)}`);

@@ -1,4 +1,4 @@
-/** A worker: takes messages of a queue and calls the handler with each. No message is lost, whatever becomes of the handler or of this program. */
+/** A worker fetches a queue's messages and runs a handler for each. No message is lost if either of them fails. */
 import { CallbackTimer } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { QUEUE_SERVICE } from '../../services/queues.js';
@@ -23,45 +23,43 @@ import { visibilityFor, WorkerTask } from './task.js';
 import { shutdownSignals } from './termination.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
 
-// Tests of a program may replace the global.
+// Capture the real function, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
 
-/** How long one command waits for messages, ms. Then the next one does. */
 const LONG_POLL_MS = 30_000;
-/** Pauses after failures to take messages, ms. */
+/** Backoff after a failure to fetch messages. */
 const BACKOFF_MS = { first: 100, last: 5000 };
 const DEFAULT_DRAIN_MS = 25_000;
 const LIMIT_MS_MIN = 1000;
-/** How long an acknowledgement may take, ms: as long as a timer can wait. */
+/** The longest delay that a timer supports, so that an ack effectively never times out. */
 const ACK_TIMEOUT_MS = 2 ** 31 - 1;
-/** Messages are confirmed before a handler gets them: it may compute from then on, and send nothing. */
+/** Confirm receipt of messages before a handler gets them, because the handler may then block the event loop. */
 const CONFIRM_FIRST: CommandPolicy = { confirmsEagerly: true };
-/** After these errors no second attempt helps. UNKNOWN_COMMAND is none of them: the cluster may just be being updated. */
+/** Errors that a retry cannot fix. UNKNOWN_COMMAND is not included, because an upgrade may be in progress. */
 const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
 export class QueueWorker<Job> {
   readonly #context: QueueContext;
   readonly #handler: Handler<Job>;
   readonly #concurrency: number;
-  /** Time that a handler has for a message, ms; 0: no limit. */
+  /** The job timeout, or 0 for none. */
   readonly #limit_ms: number;
   readonly #acks: AckBatcher;
   readonly #drain_ms: number;
-  /** Signals end the worker before they end the process. */
+  /** If true, SIGTERM and SIGINT shut the worker down gracefully before they end the process. */
   readonly #handlesSignals: boolean;
   readonly #onProgress: ((progress: WorkProgress) => void) | undefined;
   readonly #onFailure: (failure: WorkFailure<Job>) => void;
-  /** Messages in hand, also those that are handled and not acknowledged yet. */
+  /** All messages in flight, including those whose handler has returned but whose ack is pending. */
   readonly #tasks = new Set<WorkerTask<Job>>();
-  /** Messages whose handlers are running. */
   readonly #running = new Set<WorkerTask<Job>>();
-  /** Aborted when the worker is to take no more messages. */
+  /** Aborted when the worker must stop fetching messages. */
   readonly #fetchAbort = new AbortController();
   readonly #backoff: Backoff;
   readonly #removals: RemovalPoller<Job>;
   readonly #backoffTimer = new CallbackTimer(() => this.#advance());
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
-  /** Why the cluster refuses for good to give messages. */
+  /** The permanent error with which the cluster rejected a fetch. */
   #fatalError: ConcordError | undefined;
   #resolveRun: (() => void) | undefined;
   #isFetching = false;
@@ -97,7 +95,7 @@ export class QueueWorker<Job> {
     if (signal?.aborted) this.stop();
   }
 
-  /** Works until it is told to end. Rejects when the cluster refuses for good to give messages. */
+  /** Runs the worker until it is stopped. Rejects if the cluster rejects a fetch with a permanent error. */
   async run(): Promise<WorkProgress> {
     const { workers } = this.#context.inFlight;
     workers.add(this);
@@ -111,7 +109,7 @@ export class QueueWorker<Job> {
     return this.#progress;
   }
 
-  /** Takes no more messages, and ends once all in hand are done. */
+  /** Stops fetching messages, and ends the worker once all messages in flight are settled. */
   stop(): void {
     if (this.#fetchAbort.signal.aborted) return;
     this.#fetchAbort.abort();
@@ -120,7 +118,6 @@ export class QueueWorker<Job> {
     this.#advance();
   }
 
-  /** The session may have ended: somebody else may have the messages in hand by now. */
   abortHandlers(error: ConcordError): void {
     for (const task of this.#running) task.abort(error);
   }
@@ -129,7 +126,7 @@ export class QueueWorker<Job> {
     for (const task of this.#tasks) task.sessionLost();
   }
 
-  /** The client closes, and gives back the messages of running handlers. The worker ends when the others are acknowledged. */
+  /** The closing client requeues the messages of running handlers. The worker ends once the others are acked. */
   close(): void {
     this.#fetchAbort.abort();
     const running = [...this.#running];
@@ -146,20 +143,20 @@ export class QueueWorker<Job> {
     return { running: this.#running.size, done: this.#doneCount, failed: this.#failedCount };
   }
 
-  /** Takes messages if there is room for more. */
+  /** Fetches messages if the worker has free capacity, or ends a stopped worker once it is idle. */
   #advance(): void {
     if (this.#fetchAbort.signal.aborted) {
       if (this.#tasks.size === 0 && !this.#isFetching) this.#end();
       return;
     }
-    // The next messages may be handled while others are being acknowledged, but not any number of them.
+    // New handlers can start while acks are pending, but at most twice `concurrency` messages can be in flight.
     const capacity = Math.min(this.#concurrency - this.#running.size, 2 * this.#concurrency - this.#tasks.size);
     if (this.#isFetching || capacity < 1 || this.#backoffTimer.slot >= 0) return;
     this.#isFetching = true;
     void this.#fetchMessages(capacity);
   }
 
-  /** Looks at the end of this turn: when many handlers end in it, one command takes messages for all. */
+  /** Defers `advance` to the end of the loop iteration, so that one fetch serves all handlers that end in it. */
   #scheduleAdvance(): void {
     if (this.#isAdvanceScheduled) return;
     this.#isAdvanceScheduled = true;
@@ -189,7 +186,7 @@ export class QueueWorker<Job> {
       if (this.#fetchAbort.signal.aborted) await Promise.all(tasks.map((task) => this.#requeue(task)));
       else {
         for (const task of tasks) void this.#handle(task);
-        // Many handlers end at once, and their messages need not be extended.
+        // Defer the timers, because many handlers finish immediately and their messages then need no extension.
         timers.defer(() => {
           for (const task of tasks) task.scheduleExtension();
           this.#removals.watch();
@@ -202,7 +199,6 @@ export class QueueWorker<Job> {
     this.#scheduleAdvance();
   }
 
-  /** No messages could be taken. */
   #onFetchError(error: unknown): void {
     if (this.#fetchAbort.signal.aborted) return;
     if (error instanceof ConcordError && PERMANENT_CODES.has(error.code)) {
@@ -219,11 +215,11 @@ export class QueueWorker<Job> {
     this.#running.add(task);
     try {
       const result = await task.withTimeout(this.#handler(task.body, task));
-      // The client has closed and given the message back. The handler may have returned for that reason.
+      // The client has closed and requeued the message, which may be why the handler returned.
       if (!this.#running.has(task)) return;
-      // A handler that was told to end may have returned for that reason, and not because it was done.
+      // A handler that saw its signal aborted may have returned without finishing the job.
       if (task.finalState === undefined && task.mayHaveSeenAbort) throw task.signal.reason;
-      // The handler may have given back or rejected the message without waiting for the answer. To acknowledge it now would remove it.
+      // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
       if (task.settling !== undefined) await task.settling;
       if (result !== undefined && task.finalState === undefined && !task.isDecided)
         await this.#ackWithResult(task, result);
@@ -236,7 +232,7 @@ export class QueueWorker<Job> {
     this.#scheduleAdvance();
   }
 
-  /** Acknowledges a message with its handler's result, if the queue keeps results. */
+  /** Acks a message with its handler's result, if the queue retains results. */
   async #ackWithResult(task: WorkerTask<Job>, result: unknown): Promise<void> {
     if (!(await this.#context.retention.isEnabled())) return;
     try {
@@ -247,14 +243,14 @@ export class QueueWorker<Job> {
     }
   }
 
-  /** Acknowledges a message, however long that takes: otherwise it would be done again. Called for each message, so without a promise. */
+  /** Acks a message with no timeout, so that the job is not rerun. Uses no promise, because this is a hot path. */
   #ack(task: WorkerTask<Job>): void {
     if (task.finalState !== undefined || task.isDecided) {
       this.#onSettled(task);
       return;
     }
     const onError = (error: unknown) => {
-      // After the client has closed nobody listens.
+      // Do not report the failure if the client has closed, because the application no longer expects callbacks.
       if (!(error instanceof ConcordError && error.code === 'CLOSED')) {
         this.#failedCount++;
         this.#reportFailure({ error, task });
@@ -264,11 +260,11 @@ export class QueueWorker<Job> {
     task.finish(() => this.#onSettled(task), onError);
   }
 
-  /** The cluster has answered for a message whose handler has returned. */
+  /** Records the outcome of a job whose handler has returned, once the cluster has responded. */
   #onSettled(task: WorkerTask<Job>): void {
     if (task.finalState === 'done') this.#doneCount++;
     else this.#failedCount++;
-    // The handler has gone on after its signal was aborted. Somebody else may do the same work again.
+    // The handler continued after its signal was aborted, and another worker may run the same job again.
     if (task.finalState === 'lost')
       this.#reportFailure({ error: task.signal.reason ?? new ConcordError('STALE_RECEIPT'), task });
     this.#removeTask(task);
@@ -283,9 +279,9 @@ export class QueueWorker<Job> {
     this.#scheduleAdvance();
   }
 
-  /** Gives back a message that has failed, unless the handler has decided already what becomes of it. */
+  /** Nacks a failed job, unless the handler has already settled it, and reports the failure. */
   async #fail(task: WorkerTask<Job>, error: unknown): Promise<void> {
-    // The worker was told to end, and the message was given back: that is no failure.
+    // A message that was requeued during a graceful shutdown does not count as a failure.
     if (this.#fetchAbort.signal.aborted && task.isAborted && task.isDecided && task.finalState !== 'lost') return;
     this.#failedCount++;
     if (task.finalState === undefined && !task.isDecided) await task.nack({ error }).catch(() => undefined);
@@ -293,7 +289,7 @@ export class QueueWorker<Job> {
     this.#reportFailure(outcome === undefined ? { error, task } : { error, task, outcome });
   }
 
-  /** The handlers have no more time: gives back their messages. Messages that are done are being acknowledged, and stay. */
+  /** Requeues the messages of handlers that are still running after `drain_ms`. Pending acks are not affected. */
   #onDrainTimeout(): void {
     const running = [...this.#running];
     for (const task of this.#tasks) task.abort(shutdownError());
@@ -313,7 +309,6 @@ export class QueueWorker<Job> {
     this.#resolveRun?.();
   }
 
-  /** Stops listening to signals. */
   #removeListeners(): void {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
   }
@@ -322,7 +317,7 @@ export class QueueWorker<Job> {
     this.#notify('onFailure', this.#onFailure, failure);
   }
 
-  /** Listeners run the program's own code, so call them later. */
+  /** Calls a listener in a microtask, because it runs application code. */
   #notify<T>(name: string, listener: (event: T) => void, event: T): void {
     queueMicrotask(() => callListener(`queue ${this.#context.target.name}: ${name}`, listener, event));
   }
@@ -334,7 +329,7 @@ function shutdownError(): ConcordError {
   });
 }
 
-/** For programs without `onFailure`: otherwise nobody would see a job that always fails. */
+/** The default `onFailure`. Without a warning, a job that always fails would go unnoticed. */
 function warnOfFailure(queue: string, { error, task, outcome, completed }: WorkFailure): void {
   const subject = task === undefined ? 'fetching messages failed' : `message ${task.id} failed`;
   if (completed)

@@ -1,7 +1,6 @@
-/** Signals that end calls. All calls under one signal share a single listener: Node takes more than ten listeners for a leak. */
+/** Abort signal helpers. Calls with the same signal share one listener, because Node.js warns of a leak above ten. */
 import { ConcordError } from '../../errors.js';
 
-/** All that is to be called when one signal is aborted. */
 class AbortCallbacks {
   readonly callbacks = new Set<() => void>();
   readonly dispatch = () => {
@@ -11,13 +10,13 @@ class AbortCallbacks {
 
 const callbacksBySignal = new WeakMap<AbortSignal, AbortCallbacks>();
 
-/** Calls `told` once `signal` is aborted, if there is one. Returns a function that stops listening: a call that ends in another way has to call it. */
+/** Calls `callback` if `signal` is aborted. Returns an unsubscribe function, to be called when the call ends. */
 export function onAbort(signal: AbortSignal | undefined, callback: () => void): () => void {
   if (signal === undefined) return () => {};
   const group = callbacksBySignal.get(signal) ?? new AbortCallbacks();
   callbacksBySignal.set(signal, group);
   if (group.callbacks.size === 0) signal.addEventListener('abort', group.dispatch, { once: true });
-  // The same function may listen twice.
+  // Wrap the callback, so that one function can be registered twice.
   const entry = () => callback();
   group.callbacks.add(entry);
   return () => {

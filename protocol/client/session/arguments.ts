@@ -1,6 +1,6 @@
 /**
- * Arguments of programs, checked before anything is registered or sent. Types do not hold programs in JavaScript: for them null means that an option is
- * not given, and any other wrong value ends the call at once, with an error that names it.
+ * Validates an application's arguments before anything is registered or sent, because JavaScript callers are not
+ * type-checked. An option that is null counts as unset. Any other invalid value fails the call immediately.
  */
 
 import { ConcordError } from '../../errors.js';
@@ -10,19 +10,18 @@ import { redactSecrets } from '../../secret-text.js';
 import { HopTracer } from './hops.js';
 import type { CallOptions, CallResponse } from './types.js';
 
-/** Longest time that a program may allow, ms: 24 days, as for timers. */
+/** About 24 days, which is the longest delay of a Node.js timer. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
-/** The options of a call, checked and complete. */
+/** The options of a call, validated and with defaults applied. */
 export interface ResolvedOptions {
   readonly timeout_ms: number;
   readonly signal: AbortSignal | undefined;
-  /** '' for any. */
+  /** The node to send the call to, or '' for any node. */
   readonly node: string;
-  /** '' for none. */
+  /** The fencing token as `lock:token`, or '' if the call is not fenced. */
   readonly fence: string;
   readonly onReceipt: ((response: CallResponse) => void) | undefined;
-  /** Notes what is asked for the call. */
   readonly tracer?: HopTracer | undefined;
 }
 
@@ -31,7 +30,7 @@ export function throwInvalid(message: string): never {
   throw new ConcordError('INVALID', message);
 }
 
-/** A wrong value, as errors show it. */
+/** Formats an invalid value for an error message, with secrets redacted. */
 export function describeValue(value: unknown): string {
   if (typeof value === 'string') {
     const text = redactSecrets(value);
@@ -41,7 +40,7 @@ export function describeValue(value: unknown): string {
   return typeof value === 'function' ? 'a function' : String(value);
 }
 
-/** The options of a call; an empty object when it has none. @throws ConcordError INVALID */
+/** Returns the options, or an empty object for null or undefined. @throws ConcordError INVALID */
 export function checkOptions<T extends object>(options: T | null | undefined): Partial<T> {
   if (options === undefined || options === null) return {};
   return typeof options === 'object'
@@ -49,14 +48,14 @@ export function checkOptions<T extends object>(options: T | null | undefined): P
     : throwInvalid(`options must be an object, got ${describeValue(options)}`);
 }
 
-/** The options that all calls have, checked. @throws ConcordError INVALID */
+/** Validates the options that all calls share, and applies defaults. @throws ConcordError INVALID */
 export function resolveOptions(options: CallOptions, default_ms: number): ResolvedOptions {
   const { node, fence, onReceipt, trace } = checkOptions(options);
   const timeout_ms = checkTimeout(options.timeout_ms, default_ms);
   const signal = checkSignal(options.signal);
   if (node !== undefined && node !== null && typeof node !== 'string')
     throwInvalid(`\`node\` must be a node id such as "n1", got ${describeValue(node)}`);
-  // '' and null are wrong too: a program that means to send a fence is not to go on without one.
+  // Reject '' and null too: an application that intends to fence a call must not proceed without a fence.
   if (fence !== undefined && (typeof fence !== 'string' || parseFence(fence) === undefined))
     throwInvalid(
       `\`fence\` must be a lock name and its fencing token, such as "deploy:4711", got ${describeValue(fence)}`,
@@ -78,28 +77,28 @@ export function checkTimeout(value: number | null | undefined, default_ms: numbe
   );
 }
 
-/** The option `wait_ms`, in whole milliseconds as messages carry it. @throws ConcordError INVALID */
+/** Validates `wait_ms` and rounds it up to an integer for the wire format. @throws ConcordError INVALID */
 export function checkWait(value: number | null | undefined, default_ms: number): number {
   const ms = value ?? default_ms;
   if (typeof ms === 'number' && ms >= 0 && ms <= TIMEOUT_MS_MAX) return Math.ceil(ms);
   return throwInvalid(`\`wait_ms\` must be a number from 0 to ${TIMEOUT_MS_MAX}, got ${describeValue(value)}`);
 }
 
-/** The time that option `name` gives, in whole milliseconds as messages carry it; 0 when it is not given. @throws ConcordError INVALID */
+/** Validates the duration option `name` (default: 0) and rounds it up to whole ms. @throws ConcordError INVALID */
 export function checkDuration(name: string, value: number | null | undefined, max = Number.MAX_SAFE_INTEGER): number {
   const ms = value ?? 0;
   if (typeof ms === 'number' && ms >= 0 && ms <= max) return Math.ceil(ms);
   return throwInvalid(`\`${name}\` must be a number of milliseconds from 0 to ${max}, got ${describeValue(value)}`);
 }
 
-/** The time for a call that may also wait for other clients for `wait_ms`. @throws ConcordError INVALID */
+/** Returns the total timeout of a call that can also wait `wait_ms` for other clients. @throws ConcordError INVALID */
 export function timeoutWithWait(timeout_ms: number | null | undefined, default_ms: number, wait_ms: number): number {
   return Math.min(checkTimeout(timeout_ms, default_ms) + wait_ms, TIMEOUT_MS_MAX);
 }
 
 function checkSignal(signal: AbortSignal | null | undefined): AbortSignal | undefined {
   if (signal === undefined || signal === null) return undefined;
-  // The signals of other realms and of polyfills are no instances of this AbortSignal, but they have these.
+  // Check the shape instead of `instanceof`, to accept signals from other realms and from polyfills.
   if (
     typeof signal === 'object' &&
     typeof signal.aborted === 'boolean' &&
@@ -112,7 +111,7 @@ function checkSignal(signal: AbortSignal | null | undefined): AbortSignal | unde
   );
 }
 
-/** Checks a name. `what` is the subject of the error, such as "the lock name". @throws ConcordError INVALID */
+/** `label` is the subject of the error message, such as "the lock name". @throws ConcordError INVALID */
 export function checkName(label: string, name: unknown): string {
   const { name_length_max } = LIMITS;
   if (typeof name !== 'string') return throwInvalid(`${label} must be a string, got ${describeValue(name)}`);
@@ -130,12 +129,12 @@ export function checkVersion(version: unknown): number {
   return throwInvalid(`the version must be a non-negative integer, got ${describeValue(version)}`);
 }
 
-/** The condition that `ifVersion` stands for, as messages carry it. @throws ConcordError INVALID */
+/** Converts the `ifVersion` option to its wire format. @throws ConcordError INVALID */
 export function toVersionCondition(ifVersion: number | undefined): ['version', number] | null {
   return ifVersion === undefined ? null : ['version', checkVersion(ifVersion)];
 }
 
-/** The name under which a client opens further connections: nodes do not count these as other programs. */
+/** Returns the id for a client's additional connections, which nodes do not count as separate applications. */
 export function deriveClientId(prefix: string, clientId: string): string {
   return (prefix + clientId).slice(0, LIMITS.name_length_max);
 }
@@ -145,7 +144,7 @@ export function checkFunction(label: string, value: unknown): void {
   if (typeof value !== 'function') throwInvalid(`${label} must be a function, got ${describeValue(value)}`);
 }
 
-/** The promise that `run` returns. When `run` throws, the promise is rejected instead. */
+/** Returns the promise from `run`, or a rejected promise if `run` throws synchronously. */
 export function tryAsync<T>(run: () => Promise<T>): Promise<T> {
   try {
     return run();

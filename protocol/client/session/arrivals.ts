@@ -1,35 +1,31 @@
-/** Outcomes of pending commands that have arrived. The group keeps each until it is confirmed, and many are confirmed by one command. */
+/** Confirms in batches that the outcomes of pending commands have arrived, so that the Raft group can drop them. */
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../alarms.js';
 import { encode } from '../../codec.js';
 import { LIMITS } from '../../limits.js';
 import { OPERATIONS } from '../../operations.js';
 import type { CommandSpec } from './call.js';
 
-/** Delay between the first outcome and the command that confirms it and all that came since, ms. */
 const CONFIRM_DELAY_MS = 20;
 
-/** Lane numbers to be confirmed at most. The group keeps other outcomes until the session ends. */
+/** Outcomes beyond this limit are never confirmed, so the Raft group keeps them until the session ends. */
 const UNCONFIRMED_MAX = 65_536;
 
-/** Each command confirms all answers before it. Whether that has happened to a number: soon means that a command is under way which may do it. */
+/** Whether a later command has implicitly confirmed a response. `soon`: a command in flight may confirm it. */
 export type ImplicitConfirmation = 'yes' | 'soon' | 'no';
 
-/** The lane whose numbers are confirmed. */
 export interface ConfirmingLane {
-  /** Runs a command of the library itself in the lane. `ended` hears whether it was executed. */
   submit(task: CommandSpec, onDone: (executed: boolean) => void): void;
   confirmationOf(sequence: number): ImplicitConfirmation;
 }
 
-/** The lane numbers to be confirmed. */
 export class UnconfirmedOutcomes {
   readonly #timers: TimerHeap;
   readonly #lane: ConfirmingLane;
   readonly #sequences = new Set<number>();
-  /** Numbers of commands that were lent messages at once: the next command confirms them. */
+  /** Sequence numbers of commands that got messages without waiting. The next command confirms them implicitly. */
   readonly #deliveries = new Set<number>();
   readonly #confirmTimer = new CallbackTimer(() => this.#onConfirmTimer());
-  /** Numbers that a command is confirming. There is one such command at a time: while the lane stands still, further numbers wait in `#numbers`. */
+  /** The sequence numbers in the `lane.confirm` command in flight. At most one such command is in flight at a time. */
   #inFlight: readonly number[] | undefined;
 
   constructor(timers: TimerHeap, lane: ConfirmingLane) {
@@ -37,24 +33,26 @@ export class UnconfirmedOutcomes {
     this.#lane = lane;
   }
 
-  /** The outcome of this number has arrived, and has to be confirmed by name. */
+  /** Records a received outcome, which needs an explicit `lane.confirm`. */
   add(sequence: number): void {
     if (this.#sequences.size < UNCONFIRMED_MAX) this.#sequences.add(sequence);
     this.#scheduleConfirm();
   }
 
-  /** The answer to this number has arrived. The next command confirms it with all before it; if none follows it is confirmed by name. */
+  /** Records a response with messages. The next command confirms it implicitly, or `lane.confirm` if none follows. */
   addDelivery(sequence: number): void {
     this.#deliveries.add(sequence);
     this.#scheduleConfirm();
   }
 
-  /** Confirms this number now. `isCovered`: any command does that by itself. Nothing follows a failure: then the session has ended. */
+  /**
+   * Sends a confirmation immediately. If `isImplicit` is true, any command confirms the response, so `sequence` is
+   * omitted. A failure is ignored, because it means that the session has ended.
+   */
   confirmNow(sequence: number, isImplicit: boolean): void {
     this.#submit(isImplicit ? [] : [sequence], () => {});
   }
 
-  /** The session has ended, and all its outcomes with it. */
   clear(): void {
     this.#sequences.clear();
     this.#deliveries.clear();
@@ -62,7 +60,10 @@ export class UnconfirmedOutcomes {
     this.#timers.clear(this.#confirmTimer);
   }
 
-  /** Confirms all numbers now. `done` is called after that and after all earlier commands. `always`: sends a command even if there is nothing to confirm. */
+  /**
+   * Confirms all outcomes now. Calls `done` after these confirmations and all earlier commands have completed. If
+   * `force` is true, sends a command even if there is nothing to confirm.
+   */
   flush(force: boolean, done: () => void): void {
     const sequences = [...new Set([...(this.#inFlight ?? []), ...this.#sequences, ...this.#deliveries])];
     this.clear();

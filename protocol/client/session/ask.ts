@@ -1,4 +1,7 @@
-/** Questions. Each is put to one node at a time, and to another when that one cannot answer. So it may be done twice, and has to be harmless then. */
+/**
+ * Queries are requests without a sequence number. A query goes to one node at a time and fails over to the next, so it
+ * can run twice and must be idempotent.
+ */
 import { CallbackTimer, type HeapTimer, TimerHeap, UNSET_SLOT } from '../../alarms.js';
 import type { Env, Random } from '../../env.js';
 import { ConcordError } from '../../errors.js';
@@ -12,47 +15,44 @@ import { abandonedQueryError, formatCallError, withSubject } from './ending.js';
 import type { HopTracer } from './hops.js';
 import { errorFromFailure, retryActionFor } from './treatment.js';
 
-/** Pauses after every node that could be asked has been asked, ms. */
+/** Backoff between rounds, after a query has tried every eligible node. */
 const BACKOFF_MS_MIN = 25;
 const BACKOFF_MS_MAX = 1000;
 /**
- * How long a question that is to be done once is sent again, ms, sleep of the machine included. The process that was asked may forget it a quarter of a
- * minute later (node/cache/writers.ts).
+ * How long an at-most-once query is retried, including time that the machine sleeps. The node that received the query
+ * may drop its deduplication record 15 s later.
  */
 const AT_MOST_ONCE_RETRY_MS = 45_000;
-/** Longest deadline that messages can carry, ms. */
+/** The wire format stores a deadline in 32 bits. */
 const DEADLINE_MS_MAX = 2 ** 32 - 1;
 
-/** What is asked, which nodes may answer, and who hears the answer. */
+/** A query's request, routing rules and callbacks. */
 export interface QuerySpec {
-  /** The node that has to answer, or '' for any. */
+  /** The node that must respond, or '' for any node. */
   readonly node: string;
-  /** The group that the question is put to, or ''. */
+  /** The Raft group that the query is addressed to, or '' for none. */
   readonly group: string;
-  /** Only the leader of that group can answer. */
   readonly needsLeader: boolean;
-  /** Ask again elsewhere or later when a node refuses. false: the refusal is the answer. */
+  /** If false, the query fails on a redirect or a missing route instead of retrying on another node. */
   readonly follow: boolean;
-  /** The question changes something. If its answer is lost, nobody knows whether it did. */
+  /** True if the query changes state, so that its outcome is unknown if the response is lost. */
   readonly hasEffect: boolean;
-  /** To be done once: when an attempt is not answered, only the process that was asked is asked again, for it knows whether it has done it. */
+  /** If true, an attempt without a response is retried only on the same node process, which can deduplicate it. */
   readonly atMostOnce?: boolean;
   buildMessage(correlation: number, deadline_ms: number): Message;
-  /** Notes which nodes were asked. */
   readonly tracer?: HopTracer | undefined;
-  /** `sent_ms`: when the attempt that was answered was sent. */
+  /** `sent_ms` is the send time of the attempt that got the response. */
   onResponse(response: MessageOf<'reply'> | MessageOf<'answer'>, link: Link, sent_ms: number): void;
   onFailure(error: ConcordError): void;
 }
 
-/** The questions of a client, and the links on which they are asked. */
+/** A client's in-flight queries, and the links and timers that they use. */
 export class Queries {
   readonly timers: TimerHeap;
   readonly random: Random;
   readonly links: LinkPool;
   readonly inFlight = new Set<Query>();
 
-  /** `patience`: as for `Link`. */
   constructor(
     env: Env,
     settings: { readonly cluster: string; readonly clientId: string; readonly idleChecks_max?: number },
@@ -67,24 +67,21 @@ export class Queries {
     for (const query of [...this.inFlight]) query.wake();
   }
 
-  /** A node that nobody can reach any more may be the only one that could have answered. */
+  /** A failed connection attempt can mean that the only node able to serve a query is gone, so wake the queries. */
   onLinkDown(_link: Link, wasUp: boolean): void {
     if (!wasUp) this.onLinksChanged();
   }
 
-  /** The client closes: every question ends. */
   abandonAll(): void {
     for (const query of [...this.inFlight]) query.abandon('CLOSED');
   }
 
-  /** Closes the links, and lets no alarm ring any more. */
   stop(): void {
     this.links.stop();
     this.timers.stop();
   }
 }
 
-/** A question under way. */
 export class Query implements HeapTimer, LinkRequest {
   at_ms = 0;
   slot = UNSET_SLOT;
@@ -97,33 +94,29 @@ export class Query implements HeapTimer, LinkRequest {
     this.#trySend();
     this.#canProbe = false;
   });
-  /** A link has room again. Meanwhile this question may have been asked elsewhere, or have ended. */
+  /** Runs when a link can accept requests again. By then the query may have been sent elsewhere, or may have ended. */
   readonly #onDrain = () => {
     if (this.#correlation === 0 && this.#queries.inFlight.has(this)) this.#trySend();
   };
   readonly #started_ms: number;
-  /** Nodes that have been asked since the last pause. */
+  /** Links that were tried since the last backoff. */
   readonly #tried = new Set<Link>();
-  /** A pause has just ended: while no leader is known, any node may be asked. */
+  /** True right after a backoff, when a query that needs an unknown leader can try any node. */
   #canProbe = false;
-  /** The node that a refusal named. */
   #leaderHint = '';
   #link: Link | undefined;
-  /** Names the process that was asked last. */
+  /** The instance ID of the node process that received the last attempt. */
   #instanceId = '';
   #correlation = 0;
-  /** What the link had handed on when this was sent. */
   #flushCountAtSend = 0;
-  /** The last attempt, where it is noted. */
   #hop: TraceHop | undefined;
   #sent_ms = 0;
-  /** When the first attempt without an answer was sent. */
   #inDoubtSince_ms = 0;
   #lastRejection: ConcordError | undefined;
-  /** Some attempt was lost without an answer. */
+  /** True if an earlier attempt may have run without returning a response. */
   #isInDoubt = false;
 
-  /** Asks the first node at once. */
+  /** Sends the first attempt immediately. */
   constructor(queries: Queries, spec: QuerySpec, timeout_ms: number) {
     this.#queries = queries;
     this.#spec = spec;
@@ -134,22 +127,20 @@ export class Query implements HeapTimer, LinkRequest {
     this.#trySend();
   }
 
-  /** True when a new leader of `group` may help this question on. */
   dependsOnGroup(group: string): boolean {
     return this.#spec.group === group || this.#spec.group === '';
   }
 
-  /** It may change something. */
   get hasEffect(): boolean {
     return this.#spec.hasEffect;
   }
 
-  /** It changes nothing, and is not about the session: only its caller needs the answer. */
+  /** True if the query changes nothing and is not about the session, so that only its caller needs the response. */
   get isPlainRead(): boolean {
     return !this.#spec.hasEffect && !this.#spec.needsLeader;
   }
 
-  /** A link or a leader has changed. */
+  /** Reconsiders where to send the query after a link or a leader has changed. */
   wake(): void {
     const { group } = this.#spec;
     if (this.#correlation === 0) {
@@ -159,23 +150,23 @@ export class Query implements HeapTimer, LinkRequest {
     if (!this.#spec.needsLeader) return;
     const leader = this.#queries.links.leaderLink(group);
     if (leader === undefined || leader === this.#link) return;
-    // The node that was asked leads no more, and may never answer.
+    // The node that received the query is no longer the leader, and may never respond.
     this.#abandonAttempt();
     this.#tried.clear();
     this.#trySend();
   }
 
-  /** Ends the question: its caller gave up, or the client was closed. Does nothing when it has ended already. */
+  /** Fails the query, unless it has already ended. */
   abandon(reason: 'CANCELLED' | 'CLOSED'): void {
     if (this.#queries.inFlight.has(this)) this.#fail(abandonedQueryError(reason, this.#isDefinite));
   }
 
-  /** True when the question has had no effect, and will have none. */
+  /** True if the query has had no effect and will have none. */
   get #isDefinite(): boolean {
     return !this.#spec.hasEffect || (!this.#isInDoubt && this.#correlation === 0);
   }
 
-  /** Ends the question with `error`, which is definite unless the question may have had an effect. */
+  /** Fails the query with `error`, marked as definite unless the query may have had an effect. */
   #fail(error: ConcordError): void {
     const { code, message, details } = error;
     const definite = this.#isDefinite;
@@ -226,7 +217,7 @@ export class Query implements HeapTimer, LinkRequest {
   onLost(_link: Link, flushCount: number): void {
     this.#correlation = 0;
     this.#spec.tracer?.recordLoss(this.#hop);
-    // What has never left can be asked elsewhere.
+    // A request that was never flushed to the socket cannot have run, so it is safe to send it to another node.
     if (flushCount !== this.#flushCountAtSend) this.#isInDoubt = true;
     const { hasEffect, node } = this.#spec;
     if (hasEffect && node !== '' && this.#spec.atMostOnce !== true)
@@ -238,7 +229,7 @@ export class Query implements HeapTimer, LinkRequest {
     const action = retryActionFor(error.code);
     if (!error.definite) this.#isInDoubt = true;
     const cannotRedirect = action === 'elsewhere' && (!this.#spec.follow || this.#isPinnedToWrongNode(error));
-    // The process that was asked knows whether it has done it, and will always say the same.
+    // After an indefinite error, a retry of an at-most-once query would only get the same error from the same node.
     const isFinal = this.#spec.atMostOnce === true && !error.definite;
     if (isFinal || cannotRedirect || (action !== 'elsewhere' && action !== 'again')) {
       const { code, message, details } = error;
@@ -254,12 +245,12 @@ export class Query implements HeapTimer, LinkRequest {
     this.#trySend();
   }
 
-  /** Only one node may be asked, and another one would have to answer. No pause helps. */
+  /** True if the query is pinned to a node that cannot serve it, so that a retry would not help. */
   #isPinnedToWrongNode({ code }: ConcordError): boolean {
     return this.#spec.node !== '' && (code === 'MOVED' || code === 'NOT_LEADER');
   }
 
-  /** Asks the next node, or waits for one. */
+  /** Sends the query to the next eligible node, or backs off if there is none. */
   #trySend(): void {
     const { timers } = this.#queries;
     const lostReason = this.#isBoundToInstance() ? this.#outcomeLostReason() : '';
@@ -293,12 +284,12 @@ export class Query implements HeapTimer, LinkRequest {
     link.send(this.#spec.buildMessage(this.#correlation, remaining_ms));
   }
 
-  /** Only the process that was asked can tell what became of it. */
+  /** True if an at-most-once query may have run, so that only the node process that received it knows the outcome. */
   #isBoundToInstance(): boolean {
     return this.#spec.atMostOnce === true && this.#isInDoubt;
   }
 
-  /** Why nobody can tell any more what became of the question; '' while the process that was asked can. */
+  /** Returns why the query's outcome can no longer be learned, or '' if its node can still report the outcome. */
   #outcomeLostReason(): string {
     const node = this.#link?.node ?? '';
     if (this.#link?.isUp && this.#link.instanceId !== this.#instanceId)
@@ -322,7 +313,7 @@ export class Query implements HeapTimer, LinkRequest {
     return leader === undefined && this.#canProbe ? links.nextAfter(this.#link) : ifUntried(leader);
   }
 
-  /** Why nobody can be asked at the moment, or undefined. */
+  /** Returns the error that explains why no eligible node is reachable, or undefined if one is. */
   #routingError(): ConcordError | undefined {
     const { links } = this.#queries;
     const { node, group } = this.#spec;
@@ -352,7 +343,7 @@ export class Query implements HeapTimer, LinkRequest {
   }
 }
 
-/** What a question is about, for errors: `queue jobs` for instance; '' when that has no name. */
+/** Returns the subject of a query for error messages, such as `queue jobs`, or '' if it has none. */
 function subjectOfQuery(message: Message): string {
   if (message.kind === 'read') return subjectOf(message);
   return message.kind === 'cache_read' || message.kind === 'cache_write' ? `key ${message.key}` : '';

@@ -1,4 +1,4 @@
-/** The body of a command or read: its argument, checked and encoded. */
+/** Validates the argument of a command or read, and encodes it as the request body. */
 import { asBuffer, encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
 import { type Field, requestCodeOf } from '../../fields.js';
@@ -6,7 +6,7 @@ import { LIMITS } from '../../limits.js';
 import { OPERATIONS, type OperationName } from '../../operations.js';
 import { bytesSize, MsgpackWriter } from '../../writer.js';
 
-/** The encoded argument of an operation. @throws ConcordError INVALID, TOO_BIG */
+/** @throws ConcordError INVALID or TOO_BIG */
 export function encodeRequestBody(name: OperationName, form: 'command' | 'read', rawArgument: unknown): Buffer {
   const argument = Array.isArray(rawArgument) ? rawArgument.map(asBuffer) : rawArgument;
   const operation: { form: string; argument: Field<unknown> } | undefined = OPERATIONS[name];
@@ -35,12 +35,12 @@ function checkLength(name: OperationName, length: number): void {
   );
 }
 
-/** True for the argument of an enqueue, the most frequent command. */
+/** True for an argument that is a single buffer, as in an enqueue, which is the most frequent command. */
 function isSingleBuffer(argument: unknown): argument is readonly [Buffer] {
   return Array.isArray(argument) && argument.length === 1 && Buffer.isBuffer(argument[0]);
 }
 
-/** The same as `encode([bytes])`, but faster. */
+/** A faster equivalent of `encode([bytes])`. */
 function encodeSingleBuffer(bytes: Buffer): Buffer {
   return new MsgpackWriter(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
 }

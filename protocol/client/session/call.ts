@@ -1,4 +1,4 @@
-/** One command, from the call of a program to its answer: what is to be run, how far it has come, and the promise that the program waits for. */
+/** Tracks one command from the application's call to the response: the request, its progress and its promise. */
 import { type HeapTimer, UNSET_SLOT } from '../../alarms.js';
 import { decode, encode } from '../../codec.js';
 import { encodeEnvelope } from '../../envelope.js';
@@ -12,57 +12,51 @@ import type { HopTracer } from './hops.js';
 import type { CallResponse } from './types.js';
 
 /**
- * waiting: has no number, and was never sent. numbered: was sent at least once, and is not answered. pending: waits in a line of the cluster, and its
- * outcome follows. done: nothing more comes of it.
+ * `waiting`: not sent yet, and has no sequence number. `numbered`: sent at least once, with no response yet. `pending`:
+ * in a wait queue of the cluster, which sends the outcome later. `done`: finished.
  */
 export type CallStage = 'waiting' | 'numbered' | 'pending' | 'done';
 
-/** Why a call is given up. */
 export type AbandonReason = Extract<ErrorCode, 'DEADLINE' | 'CANCELLED' | 'CLOSED'>;
 
-/** The lane of a call. */
+/** The lane that sends a call and handles its events. */
 export interface CallOwner {
   onResponse(call: Call, response: NodeResponse, link: Link): void;
   onLost(call: Call): void;
-  /** The deadline has passed, or the caller has given up. */
   abandon(call: Call, reason: AbandonReason): void;
 }
 
-/** How a command is run, where it matters. */
+/** How a command handles cancellation, late results and the end of its session. */
 export interface CommandPolicy {
-  /** Gets a result that comes too late: the caller has given up, or was told that none came in time. */
+  /** Receives a result that arrives after the call was cancelled or timed out. */
   readonly onLateResult?: ((response: CallResponse) => void) | undefined;
-  /** The command is run whatever its caller does: to give up only ends the wait for its answer. It goes to the leader. */
+  /** If true, the command goes to the leader and runs even if the caller cancels, which only stops the waiting. */
   readonly mustRun?: boolean | undefined;
-  /** The confirmation is on its way before the caller gets what the command was given. */
+  /** If true, the client sends the confirmation of a delivery before the application can process the messages. */
   readonly confirmsEagerly?: boolean | undefined;
-  /** The command means the same in any session. When one ends it goes on in the next, whether it has run or not. */
+  /** If true, the command is valid in any session, and is resent in the next session even if it may have run. */
   readonly spansSessions?: boolean | undefined;
 }
 
-/** For what a program has decided about something that it was given: the command is sent until the cluster has answered. */
+/** Policy for an ack or another decision about a delivery: the command is resent until the cluster responds. */
 export const ACK_POLICY: CommandPolicy = { mustRun: true, spansSessions: true };
 
-/** What a command is, apart from its options. */
 export interface CommandSpec extends CommandPolicy {
   readonly operation: number;
-  /** The queue, lock or key that the command is about; '' for none. */
+  /** The queue, lock or key that the command applies to, or '' for none. */
   readonly name: string;
-  /** The encoded argument. */
   readonly body: Buffer;
-  /** Encodes the argument for each attempt, if it contains remaining times. The result must be about as long as `body`. */
+  /** Re-encodes an argument with remaining times for each attempt. The result must be about as long as `body`. */
   readonly encodeBodyAt?: ((now_ms: number) => Buffer) | undefined;
-  /** "lock:token"; '' for a command without a fence. */
+  /** The fencing token as `lock:token`, or '' if the command is not fenced. */
   readonly fence: string;
-  /** Gets the receipt just before the caller does. If this throws, the call fails with the error, and the result counts as not taken. */
+  /** Called just before the call resolves. If it throws, the call fails and the result is handled as a late result. */
   readonly onReceipt?: ((response: CallResponse) => void) | undefined;
-  /** What the caller gets of the receipt. */
   readonly toResult: (response: CallResponse) => unknown;
-  /** Notes what is asked for the command. */
   readonly tracer?: HopTracer | undefined;
 }
 
-/** Time that the leader has to start a command of the library itself, ms. */
+/** Time that the leader has to start a command that the library sends on its own behalf. */
 const INTERNAL_DEADLINE_MS = 5000;
 const VOID_OPERATION = OPERATIONS['lane.void'].number;
 const VOID_BODY = encode([]);
@@ -72,7 +66,7 @@ const RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
   OPERATIONS['queue.consume'].number,
 ]);
 
-/** A call. Only its lane changes its fields. */
+/** The state of one command. Only the call's lane modifies its fields. */
 export class Call implements HeapTimer, LinkRequest {
   at_ms = Number.POSITIVE_INFINITY;
   slot = UNSET_SLOT;
@@ -80,42 +74,39 @@ export class Call implements HeapTimer, LinkRequest {
   operation: number;
   readonly name: string;
   body: Buffer;
-  /** The same in every attempt. */
   fence: string;
-  /** The node to try first, or ''. */
+  /** The node to try first, or '' for no preference. */
   node: string;
   readonly started_ms: number;
-  /** The library runs it for itself: it follows redirects whatever the program chose. */
+  /** True if the library runs the command on its own behalf. It then follows redirects even if `follow` is false. */
   readonly isInternal: boolean;
   readonly mustRun: boolean;
   readonly confirmsEagerly: boolean;
   readonly spansSessions: boolean;
-  /** The messages that it is given are lent until they are confirmed. If the call is given up, they go back. */
+  /** True if the command's messages stay reserved until confirmed. They are requeued if the call is abandoned. */
   readonly reservesMessages: boolean;
-  /** What it is given after its caller has given up goes back, lent or not. */
+  /** True if a message, lock or permit that arrives after the call was abandoned is released. */
   readonly releasesLateResult: boolean;
 
   stage: CallStage = 'waiting';
-  /** Its number in the lane; 0 while it has none. */
+  /** The call's sequence number in its lane, or 0 if none is assigned yet. */
   sequence = 0;
-  /** Correlation of the attempt on the wire; 0 when there is none. */
+  /** The correlation id of the attempt in flight, or 0 if there is none. */
   correlation = 0;
-  /** The last attempt says that every number up to this one is answered. */
+  /** The last attempt confirmed the responses to all sequence numbers up to this one. */
   confirmedUpTo = 0;
-  /** Where it was sent last. */
+  /** The link of the last attempt. */
   link: Link | undefined;
-  /** An attempt ended without an answer: the command may have run. */
+  /** True if an attempt ended without a response, so the command may have run. */
   isInDoubt = false;
-  /** Where attempts are noted, and the last one there; undefined for a call that nobody traces. */
   readonly tracer: HopTracer | undefined;
   hop: TraceHop | undefined;
-  /** Given up: `lane.void` goes in its place from now on. */
+  /** True once the call is abandoned and `lane.void` is sent in its place. */
   isVoided = false;
-  /** Why the command was refused. The caller is told once it is sure that the command did not run. */
+  /** The command's rejection, which is held back from the caller until it is certain that the command did not run. */
   rejection: ConcordError | undefined;
-  /** What it was lent while nobody could be sure of the session. The caller does not have it yet. */
+  /** A delivered message that is held back from the caller because the session may have expired. */
   withheldMessage: unknown;
-  /** The promise is settled. */
   isSettled = false;
 
   readonly #owner: CallOwner;
@@ -123,11 +114,9 @@ export class Call implements HeapTimer, LinkRequest {
   #onReceipt: ((response: CallResponse) => void) | undefined;
   #toResult: ((response: CallResponse) => unknown) | undefined;
   #onLateResult: ((response: CallResponse) => void) | undefined;
-  /** It was first meant for an earlier session. */
   #hasChangedSession = false;
   #resolve: ((value: unknown) => void) | undefined;
   #reject: ((error: Error) => void) | undefined;
-  /** Stops listening to the signal of the caller. */
   #unsubscribeAbort: (() => void) | undefined;
 
   constructor(owner: CallOwner, spec: CommandSpec, started_ms: number, options: { node: string; isInternal: boolean }) {
@@ -151,13 +140,12 @@ export class Call implements HeapTimer, LinkRequest {
     this.isInternal = options.isInternal || this.mustRun;
   }
 
-  /** The promise of its answer. */
   createPromise(signal: AbortSignal | undefined): Promise<unknown> {
     if (signal !== undefined) this.#unsubscribeAbort = onAbort(signal, () => this.#owner.abandon(this, 'CANCELLED'));
     return new Promise((resolve) => this.setCallbacks(resolve, createRejecter(resolve)));
   }
 
-  /** Exactly one of the two is called, once. */
+  /** Exactly one of the two callbacks is called, and only once. */
   setCallbacks(resolve: (value: unknown) => void, reject: (error: Error) => void): void {
     this.#resolve = resolve;
     this.#reject = reject;
@@ -167,23 +155,23 @@ export class Call implements HeapTimer, LinkRequest {
     return subjectOf(this);
   }
 
-  /** The library sends the command now for itself. It goes to the leader, whatever node the caller chose. */
+  /** True if the library now sends the command on its own behalf: to the leader, whichever node the caller chose. */
   get isLibraryOwned(): boolean {
     return this.isVoided || this.isInternal || this.stage === 'pending';
   }
 
-  /** True when the command has surely not run and will not: it is not steadfast, and was never sent, or every attempt was refused. */
+  /** True if the command has not run and will not: it is cancellable, and was never sent or always rejected. */
   get isDefinite(): boolean {
     return !this.isInDoubt && this.correlation === 0 && this.stage !== 'pending' && !this.mustRun;
   }
 
-  /** True when the command may go on in the next session. It may do so once, so that this has an end, or always if it is lasting. */
+  /** True if the call can be resent in the next session. To bound retries, only `spansSessions` allows this twice. */
   get canChangeSession(): boolean {
     if (this.spansSessions) return true;
     return this.isDefinite && !this.isInternal && !this.isSettled && !this.#hasChangedSession;
   }
 
-  /** Nothing more comes of the call. It may stay in a list for a while, so it lets go of everything large. */
+  /** Marks the call as done and drops its large references, because it may stay in a send queue for a while. */
   finish(): void {
     this.stage = 'done';
     this.body = EMPTY_BODY;
@@ -196,7 +184,6 @@ export class Call implements HeapTimer, LinkRequest {
     this.#reject = undefined;
   }
 
-  /** The call gives up its number, and waits for another session. */
   resetForNextSession(): void {
     if (this.correlation !== 0) this.link?.forget(this.correlation);
     this.correlation = 0;
@@ -206,7 +193,7 @@ export class Call implements HeapTimer, LinkRequest {
     this.sequence = 0;
   }
 
-  /** Gives the caller the result, or `late` if the caller was told something else before. Returns false when the caller has not taken it. */
+  /** Resolves the call, or reports a late result if it is settled. Returns true if the caller got the result. */
   resolve(response: CallResponse): boolean {
     if (this.isSettled) {
       this.#deliverLateResult(response);
@@ -229,19 +216,18 @@ export class Call implements HeapTimer, LinkRequest {
     }
   }
 
-  /** What the caller would get of a receipt. Only where `take` changes nothing. */
+  /** Computes the caller's result without resolving the call. Use only if `toResult` has no side effects. */
   peekResult(response: CallResponse): unknown {
     return this.#toResult?.(response);
   }
 
-  /** Tells the caller an error, unless the promise is settled. */
   reject(error: ConcordError): void {
     if (this.isSettled) return;
     this.#settle();
     this.#reject?.(error);
   }
 
-  /** The bytes of one attempt. Each attempt has less time left, and confirms more replies. */
+  /** Encodes one attempt. The remaining time and the confirmed sequence number differ between attempts. */
   encodeAttempt(group: string, session: number, confirmed: number, now_ms: number, principal: string): Buffer {
     return encodeEnvelope({
       group,
@@ -271,7 +257,7 @@ export class Call implements HeapTimer, LinkRequest {
     this.#owner.onLost(this);
   }
 
-  /** Turns the command into a `lane.void`, which uses up its number. That needs no fence. */
+  /** Replaces the command with `lane.void`, which only consumes its sequence number and so needs no fence. */
   convertToVoid(): void {
     this.isVoided = true;
     this.operation = VOID_OPERATION;
@@ -284,7 +270,7 @@ export class Call implements HeapTimer, LinkRequest {
     try {
       this.#onLateResult?.(response);
     } catch {
-      // The result cannot be read, and nobody waits for it.
+      // The late result cannot be decoded, and no caller is waiting for it.
     }
   }
 
@@ -294,15 +280,15 @@ export class Call implements HeapTimer, LinkRequest {
   }
 }
 
-/** What an operation is about, for errors: `queue jobs` or `lock deploy`; '' when that has no name. */
+/** Returns the subject of an operation for error messages, such as `queue jobs` or `lock deploy`, or '' for none. */
 export function subjectOf({ operation, name, body }: Pick<CommandSpec, 'operation' | 'name' | 'body'>): string {
   const [kind] = findOperation(operation)?.name.split('.') ?? [];
-  // Operations of `c` have the name in their argument only.
+  // Operations of the coordination group have their subject's name only in the argument.
   const subjectName = name || findFirstString(decode(body));
   return subjectName ? `${kind === 'line' ? 'key' : kind} ${subjectName}` : '';
 }
 
-/** The first text in a value made of lists. */
+/** Returns the first string in nested arrays, depth first. */
 function findFirstString(value: unknown): string | undefined {
   if (typeof value === 'string') return value;
   if (!Array.isArray(value)) return undefined;

@@ -1,6 +1,6 @@
 /**
- * The connection of a client to its cluster: links to the nodes, a session, its lanes, and questions. Services (locks, queues, cache, files) hold it.
- * It knows none of them: a service watches it to hear of the session, of the nodes, and of the end.
+ * A client's connection to its cluster: the links to the nodes, the session, the lanes and the queries. It does not
+ * depend on the services (locks, queues, cache, files), which register with `watch` to receive its events.
  */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { encode } from '../../codec.js';
@@ -23,13 +23,11 @@ import { fullResponse, withOnReceipt } from './receipts.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
 import type { CallOptions, CallResponse } from './types.js';
 
-/** How long `close` waits for answers to what was asked, ms: a group that has lost its leader has the next one by then. */
+/** How long `close` waits for requests in flight. This is long enough for a Raft group to elect a new leader. */
 export const DRAIN_TIMEOUT_MS = 3000;
-/** How often `close` looks whether questions are answered, ms. */
 const DRAIN_POLL_INTERVAL_MS = 5;
-/** How long `close` waits until the end of the session is confirmed, ms. */
 const SESSION_CLOSE_TIMEOUT_MS = 1000;
-/** What these operations give to a program is lost with the session. */
+/** Operations that acquire a message, lock or permit, which the application loses if the session ends. */
 const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
   'queue.take',
   'queue.dequeue',
@@ -37,7 +35,7 @@ const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
   'lock.acquire',
   'sem.acquire',
 ]);
-/** A node that refuses a connection for one of these reasons will always refuse it. */
+/** A node that refuses a connection with one of these codes will also refuse every retry. */
 const FATAL_CONNECT_CODES: ReadonlySet<ErrorCode> = new Set([
   'VERSION',
   'WRONG_CLUSTER',
@@ -48,24 +46,23 @@ const FATAL_CONNECT_CODES: ReadonlySet<ErrorCode> = new Set([
   'LOGIN_FAILED',
 ]);
 
-/** Settings of a client, complete. */
 export interface ClientSettings extends SessionSettings {
-  /** Addresses to begin with. */
+  /** The seed addresses. */
   readonly nodes: readonly string[];
   readonly cluster: string;
-  /** Time for a call that names none, ms. */
+  /** The timeout of calls that do not set their own. */
   readonly timeout_ms: number;
 }
 
-/** What a service hears of its connection. Each service has the methods that it needs. */
+/** The connection events that a service (locks, queues, cache or files) can handle. */
 export interface ClientService extends LinksWatcher, SessionWatcher {
-  /** The cluster has removed the user of this client, and has taken back all that the client held. */
+  /** Called after the cluster has removed this client's user and released everything that the client held. */
   onUserRemoved?(error: ConcordError): void;
-  /** The client closes: what waits for something ends now. `close` waits for the promise. */
+  /** Called first when the client closes. The service must cancel its waiting calls. `close` awaits the promise. */
   onClosing?(): void | Promise<void>;
-  /** Nothing waits any more. What the cluster has yet to be told is said now. */
+  /** Called during `close`, after waiting calls were cancelled. The service must send its final commands now. */
   onDraining?(): void;
-  /** The session is over, and no news comes any more. */
+  /** Called last during `close`, after the session has ended. No events follow. */
   onClosed?(): void;
 }
 
@@ -79,14 +76,12 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly session: Session;
   readonly #lanes = new Map<string, Lane>();
   readonly #services: ClientService[] = [];
-  /** The terms of calls without options. */
   readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
   #closing: Promise<void> | undefined;
-  /** The client has closed: not even what has become of messages is told any more. */
+  /** True once `close` has stopped accepting all commands, including acks. */
   #isClosed = false;
 
-  /** `deputy`: renews the session while the event loop is busy. */
   constructor(settings: ClientSettings, env: Env, keepaliveThread?: KeepaliveThread) {
     this.settings = settings;
     this.env = env;
@@ -100,14 +95,14 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.session.watch(this);
   }
 
-  /** Services are told in the order in which they came, after the lanes. */
+  /** Registers a service for events. Services are notified in registration order, after the lanes. */
   watch(service: ClientService): void {
     this.links.watch(service);
     this.session.watch(service);
     this.#services.push(service);
   }
 
-  /** Resolves when the first node has welcomed the client, and has told who the members are and how many shards there are. */
+  /** Resolves when the first node has accepted the client and reported the members and the number of shards. */
   async connect(): Promise<void> {
     const timeoutTimer = new CallbackTimer(() => this.#connecting?.reject(this.#unreachableError()), false);
     try {
@@ -125,7 +120,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     }
   }
 
-  /** Runs a command of the coordination group. `take` makes the caller's result of a receipt. */
+  /** Runs a command in the coordination group. */
   run<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
@@ -136,7 +131,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return this.runAt(COORDINATION_DESTINATION, name, argument, options, toResult, policy);
   }
 
-  /** Runs an operation in the lane of its group: a command, or a read that has to go through the log. */
+  /** Runs an operation in the lane of its Raft group: a command, or a read that must go through the Raft log. */
   runAt<T, N extends OperationName>(
     destination: Destination,
     name: N,
@@ -150,7 +145,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       const resolved = this.checkCall(options, policy?.spansSessions);
       const body = encodeRequestBody(name, form, argument);
       if (ACQUIRING_OPERATIONS.has(name)) this.session.keepaliveBridge.activate();
-      // Field by field: V8 builds an object with a spread in its middle the slow way.
+      // List each field, because V8 uses a slow path for an object literal with a spread in the middle.
       const spec: CommandSpec = {
         operation: OPERATIONS[name].number,
         name: destination.name,
@@ -168,7 +163,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     });
   }
 
-  /** Answers a read, which changes nothing. */
   readAt<T, N extends OperationName>(
     destination: Destination,
     name: N,
@@ -176,7 +170,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     options: CallOptions | undefined,
     toResult: (response: CallResponse) => T,
   ): Promise<T> {
-    // A group promises to refuse older tokens from now on, and only an entry of the log can promise that.
+    // A fenced read makes the Raft group reject older tokens from now on, which requires a log entry.
     if (options?.fence !== undefined)
       return this.runAt(destination, name, argument, options, toResult, undefined, 'read');
     return tryAsync(() => {
@@ -198,7 +192,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     });
   }
 
-  /** Puts a question to one node at a time. `take` makes the caller's result of a receipt. */
   query<T>(
     resolved: ResolvedOptions,
     kind: QueryKind,
@@ -211,8 +204,9 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   /**
-   * Checks what every call has in common, before anything is registered. `isSaying`: the call tells what has become of something that this client was
-   * given. That is allowed until the client has left. @throws ConcordError
+   * Validates a call's options, and that the client is open. While the client is closing, only a call with `isAck` is
+   * allowed: one that reports a decision about a delivery.
+   * @throws ConcordError
    */
   checkCall(options: CallOptions | null | undefined, isAck = false): ResolvedOptions {
     if (this.#isClosed || (this.#closing !== undefined && !isAck))
@@ -224,7 +218,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return resolved;
   }
 
-  /** The lane of `group`, for commands of the library itself. */
   lane(group: string): Lane {
     let lane = this.#lanes.get(group);
     if (lane === undefined) {
@@ -235,7 +228,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return lane;
   }
 
-  /** Ends a session: the present one, or one that a former process has left. */
+  /** Closes the current session, or a session that an earlier process left open. */
   closeSession(session: number, timeout_ms: number, done: () => void): void {
     const operation = OPERATIONS['session.close'].number;
     const spec: CommandSpec = { operation, name: '', body: encode([session]), fence: '', toResult: fullResponse };
@@ -243,15 +236,15 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   /**
-   * Leaves nothing half done. What waits for something ends at once. What this client has in hand goes back, and all that was decided is answered, if the
-   * answers come in time. Then the session ends, if its group can be reached, and everything else.
+   * Shuts down gracefully. Cancels waiting calls, releases held messages and locks, and waits a limited time for the
+   * commands in flight. Then closes the session, if the coordination group is reachable, and the links.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** Every call and every question ends: nobody will answer it. */
+  /** Fails all calls and queries with CLOSED. */
   abandonAll(message: string): void {
     for (const lane of this.#lanes.values()) lane.failAll('CLOSED', message);
     this.queries.abandonAll();
@@ -279,8 +272,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   onLinkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
-    // The removal of a user has ended their sessions, and this client can no longer log in to learn that.
-    // A session's id is its index in the log of `c`. A later one belongs to a user who was created again.
+    // Removing a user ends their sessions, and this client can no longer log in to learn that. A session id is a log
+    // index of the coordination group, so an id above `removedAt` belongs to a user who was created again.
     if (reason.error?.code === 'LOGIN_FAILED' && this.session.info.id <= Number(reason.error.details['removedAt'])) {
       this.session.markEnded(this.session.info.id);
       for (const service of this.#services) service.onUserRemoved?.(reason.error);
@@ -310,7 +303,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
     for (const service of this.#services) service.onDraining?.();
     await this.#drain();
-    // A session that cannot be closed expires.
+    // If the session cannot be closed, it expires after its TTL.
     if (this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
       await new Promise<void>((resolve) => this.closeSession(this.session.info.id, SESSION_CLOSE_TIMEOUT_MS, resolve));
     this.#isClosed = true;
@@ -321,7 +314,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.queries.stop();
   }
 
-  /** Resolves when all that was asked is answered, or when no answer has come for too long. Also confirms what callers have received: it is theirs. */
+  /** Waits up to `DRAIN_TIMEOUT_MS` for requests in flight, and confirms the results that callers have received. */
   async #drain(): Promise<void> {
     await new Promise<void>((resolve) => {
       const timeoutTimer = new CallbackTimer(resolve);

@@ -1,9 +1,9 @@
-/** Errors of calls that end without an answer: with which code, and whether the command has surely not happened. */
+/** Builds the errors of calls that end without a response, including whether the command may have taken effect. */
 import { ConcordError, type ErrorDetails } from '../../errors.js';
 import type { SendBlocker } from '../links/links.js';
 import type { AbandonReason, Call } from './call.js';
 
-/** The error of `call`, given up `ms` after it was made. `obstacle`: what stood in its way if it was never sent. */
+/** Builds the error of a call that was abandoned after `elapsed_ms`. `blocker` is what prevented sending it. */
 export function abandonedCallError(
   call: Call,
   reason: AbandonReason,
@@ -11,7 +11,7 @@ export function abandonedCallError(
   blocker: SendBlocker | undefined,
 ): ConcordError {
   const definite = call.isDefinite;
-  // The error names a refusal even if an earlier attempt may have run.
+  // Include the code of a rejection even if an earlier attempt may have run.
   const details = call.rejection === undefined ? withheldDetails(call) : { refused: call.rejection.code };
   if (reason !== 'DEADLINE')
     return new ConcordError(reason, formatCallError(call, ABANDON_MESSAGES[reason]), { definite, details });
@@ -27,7 +27,7 @@ export function abandonedCallError(
   return new ConcordError(blocker.code, formatCallError(call, message), { details: blocker.details });
 }
 
-/** The message of an error: what the call was about, what happened, and whether it took effect. */
+/** Formats an error message with the call's subject, the problem, and whether the call took effect. */
 export function formatCallError(
   { subject, isDefinite, releasesLateResult }: Pick<Call, 'subject' | 'isDefinite' | 'releasesLateResult'>,
   problem: string,
@@ -35,17 +35,15 @@ export function formatCallError(
   return `${withSubject(subject, problem)}; ${describeEffect(isDefinite, releasesLateResult)}`;
 }
 
-/** The message, if any, that the call was lent and has not given its caller. Somebody else gets it, or has it already. */
+/** Error details with the message, if any, that was withheld from the caller and is redelivered to another worker. */
 export function withheldDetails({ withheldMessage }: Pick<Call, 'withheldMessage'>): ErrorDetails {
   return withheldMessage === undefined ? {} : { message: withheldMessage };
 }
 
-/** What happened, and to what: `queue jobs: no answer`. */
 export function withSubject(subject: string, problem: string): string {
   return subject === '' ? problem : `${subject}: ${problem}`;
 }
 
-/** The error of a question that its caller gave up, or that ended with its client. */
 export function abandonedQueryError(reason: keyof typeof ABANDON_MESSAGES, definite: boolean): ConcordError {
   return new ConcordError(reason, `${ABANDON_MESSAGES[reason]}; ${describeEffect(definite, false)}`, { definite });
 }

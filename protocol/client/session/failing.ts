@@ -1,9 +1,9 @@
-/** Errors whose stacks show the caller. An error is made when a timer rings or a frame arrives, so its own stack shows only timers and sockets. */
+/** Adds the caller to an error's stack trace, which would otherwise show only the timer or socket that raised it. */
 import { ConcordError } from '../../errors.js';
 
 /**
- * Returns a function that rejects the promise of `resolve`. It takes the stack of a ConcordError in a reaction that the promise waits for: from there V8 can
- * follow the promise to the code that awaits it. Calls that succeed pay nothing for this.
+ * Returns a function that rejects the promise of `resolve`. It captures a `ConcordError`'s stack inside a promise
+ * reaction, from which V8 can trace the async stack to the awaiting code. Successful calls have no overhead.
  */
 export function createRejecter(resolve: (value: never) => void): (error: unknown) => void {
   return (error) => {

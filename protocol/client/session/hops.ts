@@ -1,11 +1,11 @@
-/** What was asked for a call, of which nodes, and when: noted for whoever wants to know where its time went. */
+/** Records each request (hop) of a traced call, with its node and timings, for the latency report. */
 import { ConcordError } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
 import type { RequestTimings, TraceHop } from '../../told.js';
 import type { Link, NodeResponse } from '../links/link.js';
 import { decodeReply } from './treatment.js';
 
-/** Requests of one call that are noted. A long file takes more; then it is the way of its beginning. */
+/** If a call makes more requests, as a large file transfer does, only its first requests are traced. */
 const HOPS_MAX = 1000;
 
 export class HopTracer {
@@ -13,20 +13,18 @@ export class HopTracer {
   readonly now: () => number;
   readonly started_ms: number;
   readonly #queriesNodes: boolean;
-  /** A group whose leader nobody knew when something was to be sent there, or ''. */
+  /** A Raft group whose leader was unknown when a request was ready to be sent to it, or '' for none. */
   leaderlessGroup = '';
-  /** Nodes that have yet to tell of requests, and who waits for that. */
   #pendingTimings = 0;
   #onComplete: (() => void) | undefined;
 
-  /** `asks`: each node is asked to tell of the request. */
   constructor(now: () => number, queriesNodes: boolean) {
     this.now = now;
     this.started_ms = now();
     this.#queriesNodes = queriesNodes;
   }
 
-  /** A request is about to leave. The question about it goes ahead of it, so that the node knows it when it comes. */
+  /** Call before sending a request. The timing query goes out first, so that the node can recognize the request. */
   recordSend(link: Link, correlation: number, group: string): TraceHop | undefined {
     if (this.hops.length === HOPS_MAX) return undefined;
     const hop: TraceHop = {
@@ -55,7 +53,7 @@ export class HopTracer {
     hop.isWaiting = response.kind === 'pending';
   }
 
-  /** A command that waited has its outcome. */
+  /** Records the outcome of a command that was in a wait queue. */
   recordOutcome(hop: TraceHop | undefined, outcome: MessageOf<'outcome'>): void {
     if (hop === undefined || hop.ended !== null) return;
     hop.heldBy = formatHolders(decodeReply(outcome, hop.node));
@@ -64,14 +62,12 @@ export class HopTracer {
     hop.endedBy = outcome.index;
   }
 
-  /** The connection was lost before an answer came. */
   recordLoss(hop: TraceHop | undefined): void {
     if (hop === undefined) return;
     hop.answered = this.now();
     hop.refused = 'UNREACHABLE';
   }
 
-  /** Calls `done` once all nodes have told. */
   whenComplete(done: () => void): void {
     if (this.#pendingTimings === 0) done();
     else this.#onComplete = done;
@@ -83,7 +79,7 @@ export class HopTracer {
       if (--this.#pendingTimings === 0) this.#onComplete?.();
     };
     const onResponse = (response: NodeResponse) => {
-      // A node of an earlier release does not know the question.
+      // A node of an earlier release rejects the `trace` admin request.
       if (response.kind === 'answer') hop.told = parseTimings(response.value);
       onDone();
     };
@@ -92,7 +88,7 @@ export class HopTracer {
   }
 }
 
-/** Whom a refusal names as holders of what was asked for, or ''. */
+/** Returns the holders that a lock or semaphore error names, or '' if it names none. */
 function formatHolders(value: unknown): string {
   const holders = value instanceof ConcordError ? value.details['holders'] : undefined;
   if (!Array.isArray(holders)) return '';

@@ -1,6 +1,6 @@
 /**
- * The lane of a session in one group: what becomes of each command that the pipeline sends, and what the caller is told. A command that is sent again keeps
- * its number, and the group answers a repeated number from its record. So each command runs once or not at all, whatever happens on the way.
+ * A lane is a session's sequence of commands to one Raft group. It handles their responses and settles the calls. A
+ * retry keeps its sequence number and gets the cached response, so each command runs at most once.
  */
 import type { TimerHeap } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
@@ -20,10 +20,10 @@ import type { Session } from './session.js';
 import { decodeReply, errorFromFailure, isPermanent, isSequenceUnused, retryActionFor } from './treatment.js';
 import type { CallResponse } from './types.js';
 
-/** Commands that are pending in one lane. */
+/** Maximum number of a lane's commands that can be in the cluster's wait queues. */
 const PENDING_COMMANDS_MAX = 16_384;
 
-/** A lane. It lives as long as the client; each session starts its numbers anew. */
+/** A lane lives as long as the client. Its sequence numbers restart with each session. */
 export class Lane implements CallOwner {
   readonly group: string;
   readonly #session: Session;
@@ -31,15 +31,13 @@ export class Lane implements CallOwner {
   readonly #timers: TimerHeap;
   readonly #pipeline: CommandPipeline;
   readonly #outcomes: UnconfirmedOutcomes;
-  /** The group has been told that every number up to this one is answered. */
+  /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
-  /** Submits what gathers for one command. */
   #submitBatch: (() => void) | undefined;
-  /** The queue that `#gathered` is for. */
   #batchQueue = '';
-  /** The listeners of `beforeNext`, by the hashed part of their queue's name. */
+  /** The listeners of `beforeNextCommand`, by the part of their queue's name that selects the shard. */
   readonly #nextCommandListeners = new Map<string, Set<() => void>>();
-  /** Calls that were lent a message while nobody could be sure of the session: somebody else may have the message by now. */
+  /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheld = new Map<Call, () => void>();
 
   constructor(group: string, session: Session) {
@@ -55,14 +53,14 @@ export class Lane implements CallOwner {
     });
   }
 
-  /** How many calls have not been sent. While no session is open these are all calls. */
+  /** The number of unsent calls. While no session is open, all calls are unsent. */
   get unsentCount(): number {
     return this.#pipeline.sendQueue.size;
   }
 
   /**
-   * Runs `task` exactly once, after all tasks that were submitted before. Rejects with OVERLOADED when too many wait. Steadfast tasks are always taken:
-   * services bound how many there are.
+   * Runs a command exactly once, after all earlier commands. Rejects with OVERLOADED if too many are queued. A
+   * `mustRun` command is always accepted, because the services limit how many of those exist.
    */
   submit(spec: CommandSpec, { timeout_ms, signal, node }: ResolvedOptions): Promise<unknown> {
     this.#flushBatch();
@@ -83,7 +81,7 @@ export class Lane implements CallOwner {
     return promise;
   }
 
-  /** Several calls of a program are to be one command. `submit` is called once the program waits for something, or before the next command of this lane. */
+  /** Starts a batch of calls that become one command. Calls `submit` in a microtask, or before the next command. */
   startBatch(queue: string, submit: () => void): void {
     this.#flushBatch();
     this.#notifyNextCommand(queue);
@@ -93,8 +91,8 @@ export class Lane implements CallOwner {
   }
 
   /**
-   * Reserves the present position in the order of a queue's commands: calls `listener` once, before the next command to
-   * that queue or to one with the same part in braces. Returns a function that cancels the reservation.
+   * Reserves the current position in a queue's command order: calls `listener` once, before the next command to that
+   * queue or to a queue with the same part in braces. Returns a function that cancels the reservation.
    */
   beforeNextCommand(queue: string, listener: () => void): () => void {
     const shardKey = hashedPart(queue);
@@ -123,7 +121,7 @@ export class Lane implements CallOwner {
     submit?.();
   }
 
-  /** Runs a task of the library itself, which follows redirects whatever the program chose. `ended` hears whether it was executed. */
+  /** Runs a command on the library's own behalf. The command follows redirects even if `follow` is false. */
   submitInternal(
     spec: CommandSpec,
     timeout_ms: number,
@@ -132,21 +130,20 @@ export class Lane implements CallOwner {
     const call = this.#enqueue(spec, timeout_ms, { node: '', isInternal: true });
     call.setCallbacks(
       () => onDone(true),
-      // No code of the program runs in such a task, so nothing else can be thrown.
+      // An internal command runs no application code, so the error is always a `ConcordError`.
       (error) => onDone(false, error as ConcordError),
     );
     this.#trySend();
   }
 
-  /** A session is open: sends the calls that wait. */
   beginSession(session: number): void {
     this.#pipeline.sessionId = session;
     this.wake();
   }
 
   /**
-   * The session has ended. Calls that have surely not run go on in the next session, in their order, unless a call before them may have run. All other
-   * calls fail.
+   * Handles the end of the session. Calls that definitely did not run continue in order in the next session, unless an
+   * earlier call may have run. Calls with `spansSessions` always continue. All other calls fail.
    */
   endSession(message: string): void {
     const numbered = this.#pipeline.window.clear();
@@ -166,12 +163,12 @@ export class Lane implements CallOwner {
     }
   }
 
-  /** No session follows: every call fails. The errors are definite where the command has surely not run. */
+  /** Fails every call because no session follows. An error is definite if its command certainly did not run. */
   failAll(code: ErrorCode, message: string): void {
     this.#fail([...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()], code, message);
   }
 
-  /** These calls fail, and all pending ones. The lane begins anew. */
+  /** Fails the given calls and all pending calls, and resets the lane. */
   #fail(failed: readonly Call[], code: ErrorCode, message: string): void {
     const calls = [...failed, ...this.#pipeline.pending.values()];
     this.#pipeline.reset();
@@ -192,7 +189,7 @@ export class Lane implements CallOwner {
     }
   }
 
-  /** The cluster refuses to open a session: calls that wait for one fail. */
+  /** Fails all unsent calls, because the cluster has rejected the request to open a session. */
   rejectUnsent(error: ConcordError): void {
     for (const call of this.#pipeline.sendQueue.clear()) {
       this.#timers.clear(call);
@@ -201,7 +198,7 @@ export class Lane implements CallOwner {
     }
   }
 
-  /** Gives up every call that waits in a line of the cluster, or that would give its caller something. The others go on until they are answered. */
+  /** Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue. */
   abandonAcquisitions(reason: AbandonReason): void {
     this.#flushBatch();
     const { sendQueue, window, pending } = this.#pipeline;
@@ -210,20 +207,20 @@ export class Lane implements CallOwner {
       if (call !== undefined && (call.releasesLateResult || call.stage === 'pending')) this.abandon(call, reason);
   }
 
-  /** Ends a pause after refusals: what they were about may be over. */
+  /** Ends the backoff and resends immediately, because the cause of the rejections may be gone. */
   skipBackoff(): void {
     this.#pipeline.route.cancelBackoff();
     this.#pipeline.sendReady();
   }
 
-  /** A leader, a link or the session may have changed. */
+  /** Resumes sending after a leader, a link or the session may have changed. */
   wake(): void {
     if (this.#withheld.size > 0 && this.#session.hasValidLease())
       for (const deliver of [...this.#withheld.values()]) deliver();
     this.#pipeline.wake();
   }
 
-  /** The outcome of a pending command, for the first time or again. */
+  /** Handles the outcome of a pending command. The outcome can be a duplicate. */
   onOutcome(outcome: MessageOf<'outcome'>, link: Link): void {
     if (outcome.session !== this.#pipeline.sessionId) return;
     const call = this.#pipeline.pending.get(outcome.lane) ?? this.#pipeline.window.at(outcome.lane);
@@ -231,7 +228,7 @@ export class Lane implements CallOwner {
       if (outcome.lane < this.#pipeline.window.next) this.#outcomes.add(outcome.lane);
       return;
     }
-    // The `lane.void` that is on its way gives back the message.
+    // The `lane.void` command in flight will requeue the message.
     if (call.isVoided && call.reservesMessages && outcome.ok) return;
     this.#pipeline.abandonAttempt(call);
     call.isInDoubt = true;
@@ -240,7 +237,7 @@ export class Lane implements CallOwner {
     this.#pipeline.sendReady();
   }
 
-  /** Confirms what callers have received. Resolves when the group has answered this and all commands before, or when it cannot be reached. */
+  /** Confirms received results. Resolves when all commands have responses, or if the Raft group is unreachable. */
   drain(): Promise<void> {
     const { route, sessionId, sendQueue, window } = this.#pipeline;
     const hasCalls = !window.isEmpty || sendQueue.size > 0;
@@ -286,7 +283,7 @@ export class Lane implements CallOwner {
     this.#timers.clear(call);
     this.#withheld.delete(call);
     if (!call.isSettled) {
-      // While no session is open, everything waits for the group that opens sessions.
+      // While no session is open, every call is waiting for the coordination group, which opens sessions.
       const blocker = this.#links.sendBlockerFor(this.#pipeline.sessionId === 0 ? COORDINATION_GROUP : this.group);
       call.reject(abandonedCallError(call, reason, this.#timers.now() - call.started_ms, blocker));
     }
@@ -319,7 +316,7 @@ export class Lane implements CallOwner {
     else this.#pipeline.sendReady();
   }
 
-  /** A reply, or the outcome of a pending command: the command ran, or the state machine refused it. */
+  /** Handles a reply or a pending command's outcome: either the command ran, or the state machine rejected it. */
   #onExecuted(call: Call, reply: MessageOf<'reply'> | MessageOf<'outcome'>, link: Link): void {
     const { node } = link;
     const { term, index } = reply;
@@ -329,14 +326,15 @@ export class Lane implements CallOwner {
       return;
     }
     this.#pipeline.route.recordSuccess(link, term);
-    // That may have been the first news of a leader, for which all calls are sent again, also this one. An answer to that attempt would come when the call is
-    // done, and a refusal would free a number that is used. It leaves no doubt: the group answers it from its record.
+    // Recording the success may have revealed a new leader and resent all calls, including this one. Abandon that
+    // attempt, because a late rejection of it would free a sequence number that is already used. The extra attempt does
+    // not put the call in doubt, because the Raft group deduplicates it.
     const { isInDoubt } = call;
     this.#pipeline.abandonAttempt(call);
     call.isInDoubt = isInDoubt;
     const hasMessages = call.reservesMessages && !(value instanceof ConcordError) && !isEmptyResult(value);
     if (hasMessages && call.isVoided) {
-      // This answers the command and not the `lane.void` after it, which has yet to give the message back.
+      // This response belongs to the original command. The `lane.void` after it must still requeue the message.
       this.#pipeline.scheduleResend(call);
       return;
     }
@@ -349,7 +347,7 @@ export class Lane implements CallOwner {
     if (!(value instanceof ConcordError)) {
       call.resolve(response);
     } else if (value.code === 'VOID' && call.rejection !== undefined) {
-      // The number is used up by the `lane.void`: so the command did not run.
+      // The `lane.void` consumed the sequence number, so the original command did not run.
       const { code, message, details } = call.rejection;
       call.reject(new ConcordError(code, message, { definite: true, details }));
     } else {
@@ -359,8 +357,9 @@ export class Lane implements CallOwner {
   }
 
   /**
-   * Gives the caller what is lent, if nobody else can have it. Messages that a program acknowledges are confirmed first: while no confirmation can be sent,
-   * they count as not received, and are asked for again. Messages of a dequeue are the caller's for good, so the session has to be sure.
+   * Passes reserved messages to the caller only if no other worker can have them. Messages that need an ack are
+   * confirmed first, and are requested again if no confirmation can be sent. A dequeue is final, so it requires a valid
+   * session lease.
    */
   #onMessagesReserved(call: Call, response: CallResponse): void {
     if (call.confirmsEagerly) {
@@ -375,15 +374,15 @@ export class Lane implements CallOwner {
     call.isInDoubt = true;
     call.withheldMessage ??= call.peekResult(response);
     this.#withheld.set(call, () => this.#deliver(call, response));
-    // Has the cluster asked whether the session lives.
+    // As a side effect, this asks the cluster whether the session is still alive.
     this.#session.canSend();
   }
 
-  /** Gives the caller the message. If the caller does not take it, it goes back. */
+  /** Resolves the call with its message. If the caller does not get the message, it is requeued. */
   #deliver(call: Call, response: CallResponse): void {
     this.#withheld.delete(call);
     const { stage } = call;
-    // The program may close the client when it gets the message: this call is done then.
+    // The application may close the client when it receives the message, so the call must already count as done.
     call.stage = 'done';
     const isDelivered = call.resolve(response);
     call.stage = stage;
@@ -414,7 +413,7 @@ export class Lane implements CallOwner {
   }
 
   #onFailure(call: Call, error: ConcordError, link: Link): void {
-    // After the end of the session a node cannot know whether an earlier attempt has run. This lane knows of each attempt.
+    // After a session ends, a node cannot know whether an earlier attempt ran, but the lane has tracked every attempt.
     if (!error.definite && error.code !== 'SESSION_EXPIRED') call.isInDoubt = true;
     switch (retryActionFor(error.code)) {
       case 'ended':
@@ -450,9 +449,9 @@ export class Lane implements CallOwner {
   }
 
   /**
-   * The caller gets `error`: at once if the command has surely not run. The number goes to another command if it was the last one and is surely free;
-   * otherwise a `lane.void` uses it up. A `lane.void` itself is sent again, and so is a steadfast command, unless
-   * the rejection is permanent.
+   * Fails the call, immediately if the command definitely did not run. Its sequence number is reused if it is the
+   * latest and certainly unused; otherwise a `lane.void` consumes it. A rejected `lane.void` is retried instead, and so
+   * is a `mustRun` command unless the rejection is permanent.
    */
   #rejectCall(call: Call, error: ConcordError): void {
     this.#pipeline.scheduleResend(call);
@@ -472,18 +471,17 @@ export class Lane implements CallOwner {
     else this.#pipeline.window.voidCall(call);
   }
 
-  /** Nothing more comes for this call. */
   #complete(call: Call): void {
     if (call.stage === 'pending') this.#pipeline.pending.delete(call.sequence);
     else this.#pipeline.window.remove(call);
-    // A lost answer may have said that the command is pending. Then this was its outcome, which the group keeps until it is confirmed.
+    // If a lost response was PENDING, this response was the outcome, which the Raft group keeps until confirmed.
     if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly) this.#outcomes.add(call.sequence);
     call.stage = 'done';
     this.#timers.clear(call);
   }
 }
 
-/** True for the answer of an empty queue to `queue.take` or `queue.consume`. */
+/** True for the result of `queue.take` or `queue.consume` on an empty queue. */
 function isEmptyResult(value: unknown): boolean {
   return value === null || (Array.isArray(value) && value.length === 0);
 }

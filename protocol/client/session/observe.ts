@@ -1,4 +1,4 @@
-/** The state of the nodes as they push it: a subscription on every link, the last known state of each node, and the listeners. */
+/** Implements `cluster.observe()`: subscribes to each node's status, caches the latest state and notifies listeners. */
 import type { CloseReason } from '../../connection.js';
 import type { NodeStateDelta } from '../../node-state.js';
 import type { Link, NodeResponse, PushMessage } from '../links/link.js';
@@ -6,13 +6,11 @@ import { describeValue, throwInvalid } from './arguments.js';
 import type { ClientService, ClusterConnection } from './connection.js';
 import type { NodeEvent } from './types.js';
 
-/** Greatest number of listeners of one client. */
 const LISTENERS_MAX = 1024;
-/** Shortest time between two pushes of a node if the program asks for no other, ms. */
 const DEFAULT_INTERVAL_MS = 100;
 const INTERVAL_MS_MAX = 2 ** 32 - 1;
 
-/** The option `interval_ms`, as messages carry it. @throws ConcordError INVALID */
+/** Validates the `interval_ms` option and rounds it to an integer of at least 1. @throws ConcordError INVALID */
 export function checkInterval(ms: number | null | undefined): number {
   const requested_ms = ms ?? DEFAULT_INTERVAL_MS;
   if (typeof requested_ms === 'number' && requested_ms <= INTERVAL_MS_MAX) return Math.max(1, Math.floor(requested_ms));
@@ -22,24 +20,22 @@ export function checkInterval(ms: number | null | undefined): number {
 interface NodeListener {
   readonly callback: (event: NodeEvent) => void;
   readonly interval_ms: number;
-  /** The listener has been told what was known before it came. */
+  /** True once the listener has received the node states that were cached before it was added. */
   isStarted: boolean;
 }
 
 interface ObservedNode {
   address: string;
-  /** Why the node is down; '' while it is up. */
   downReason: string;
   state: NodeStateDelta | undefined;
 }
 
-/** The listeners of one client. */
 export class NodeObservers implements ClientService {
   readonly #connection: ClusterConnection;
   readonly #listeners = new Set<NodeListener>();
-  /** By name of the node: as many as there are members. */
+  /** The latest known state of each member, by node id. */
   readonly #nodes = new Map<string, ObservedNode>();
-  /** The interval that the nodes were asked for; 0 while nobody listens. */
+  /** The update interval that was requested from the nodes, or 0 if there are no listeners. */
   #interval_ms = 0;
 
   constructor(connection: ClusterConnection) {
@@ -47,7 +43,7 @@ export class NodeObservers implements ClientService {
     connection.watch(this);
   }
 
-  /** Adds a listener, which is soon told what is known already. Returns a function that removes it. */
+  /** Adds a listener, which receives the cached node states asynchronously. Returns a function that removes it. */
   add(callback: (event: NodeEvent) => void, interval_ms: number): () => void {
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an observe listener: the maximum is ${LISTENERS_MAX} per client`);
@@ -68,7 +64,7 @@ export class NodeObservers implements ClientService {
     this.#emit({ kind: 'up', node: link.node, address: link.address });
   }
 
-  /** Tells listeners once each time that a node goes down. */
+  /** Emits one `down` event per outage of a node, however many connection attempts fail. */
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (link.node === '' || !(wasUp || link.failure !== undefined)) return;
     const observed = this.#getOrAddNode(link);
@@ -104,7 +100,7 @@ export class NodeObservers implements ClientService {
     this.#listeners.clear();
   }
 
-  /** Asks all nodes for the shortest interval that any listener wants, if that has changed. */
+  /** Requests the shortest update interval of any listener from all nodes, if that interval has changed. */
   #updateSubscriptions(): void {
     let shortest_ms = Number.POSITIVE_INFINITY;
     for (const listener of this.#listeners) shortest_ms = Math.min(shortest_ms, listener.interval_ms);
@@ -121,7 +117,7 @@ export class NodeObservers implements ClientService {
     link.send({ kind: 'subscribe', correlation: link.register({ onResponse, onLost() {} }), interval_ms });
   }
 
-  /** A node that tells this user nothing of itself is as good as down to whoever watches. */
+  /** Reports a node as down if it does not permit this user to read its status. */
   #onForbidden(link: Link, reason: string): void {
     const observed = this.#getOrAddNode(link);
     if (observed.downReason !== '') return;
@@ -145,7 +141,7 @@ export class NodeObservers implements ClientService {
     for (const listener of this.#listeners) if (listener.isStarted) this.#emitTo(listener, event);
   }
 
-  /** A listener may throw. The error is thrown later, and not while a frame is being read. */
+  /** If the listener throws, the error is rethrown asynchronously, so that it does not interrupt reading a frame. */
   #emitTo(listener: NodeListener, event: NodeEvent): void {
     try {
       listener.callback(event);
@@ -167,7 +163,7 @@ export class NodeObservers implements ClientService {
   }
 }
 
-/** Checks the outside only: a node is trusted with the fields. */
+/** Checks only that the status update is an object. The node is trusted to send valid fields. */
 function isStateDelta(state: unknown): state is NodeStateDelta {
   return typeof state === 'object' && state !== null && !Array.isArray(state) && !Buffer.isBuffer(state);
 }

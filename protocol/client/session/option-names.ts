@@ -1,7 +1,6 @@
 /**
- * Checks the keys of an options object. A key that the caller evidently meant as one of the call's options is rejected,
- * because the call would otherwise do something else than intended. Any other unknown key only causes a warning, so that
- * applications that pass a larger object keep running.
+ * Checks the keys of an options object. A misspelt option or an alias is rejected, because the call would not do what
+ * was intended. Other unknown keys only cause a warning, so that applications can pass a larger object.
  */
 import { editDistance } from '../../edit-distance.js';
 import { checkOptions, describeValue, throwInvalid } from './arguments.js';
@@ -10,7 +9,6 @@ import type { CallOptions } from './types.js';
 /** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
 export type KeysOf<T> = Readonly<Record<keyof T, true>>;
 
-/** The options that every request to the cluster accepts. */
 export const CALL_KEYS: KeysOf<CallOptions> = {
   timeout_ms: true,
   signal: true,
@@ -23,25 +21,21 @@ export const CALL_KEYS: KeysOf<CallOptions> = {
 /** Names that other libraries use for the options in `CALL_KEYS`. */
 const CALL_ALIASES = { abortSignal: 'signal', commandTimeout: 'timeout_ms' };
 
-/** Bounds the memory for warnings if an application passes objects with ever new keys. */
+/** Bounds memory use if an application keeps passing objects with new keys. */
 const WARNED_KEYS_MAX = 100;
 /** A longer key is not a misspelling of an option. */
 const KEY_LENGTH_MAX = 32;
-/** Every key that some call accepts. Applications share option objects between calls, so these are no misspellings. */
+/** The keys that any call accepts. They never count as typos, because applications share options between calls. */
 const keysOfAllCalls = new Set<string>();
 
-/** The option names of one call of the library. */
 export class OptionNames {
   readonly #callName: string;
   readonly #keys: ReadonlySet<string>;
-  /** The advice for a name of another library, by its normalized form. */
+  /** The option to suggest for a name that other libraries use, by normalized name. */
   readonly #aliases = new Map<string, string>();
   readonly #warnedKeys = new Set<string>();
 
-  /**
-   * `aliases` maps a name that other libraries use to the option of this call. If this call has no such option, it maps
-   * the name to what the caller can use instead, for example `settings({ rate })`.
-   */
+  /** `aliases` maps other libraries' option names to this call's option, or to advice such as `settings({ rate })`. */
   constructor(callName: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
     this.#callName = callName;
     this.#keys = new Set(Object.keys(keys));
@@ -51,7 +45,7 @@ export class OptionNames {
       this.#aliases.set(normalizeKey(alias), intended);
   }
 
-  /** Returns `given` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
+  /** Returns `input` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
   check<T extends object | null | undefined>(input: T): T {
     if (input === undefined || input === null) return input;
     const options = checkOptions(input as Readonly<Record<string, unknown>>);
@@ -71,7 +65,7 @@ export class OptionNames {
     return input;
   }
 
-  /** Checks the argument after the last parameter of a call that has no options. `Array.map` passes an index there. */
+  /** Checks a surplus argument of a call without options. Ignores primitives, because `Array.map` passes an index. */
   checkUnused(input: unknown): void {
     if (typeof input === 'object') this.check(input);
   }
@@ -92,7 +86,7 @@ export class OptionNames {
   }
 }
 
-/** The names of a call that accepts only the options of every request. */
+/** Returns the option names of a call that accepts only the common `CallOptions`. */
 export function callOptionNames(callName: string, aliases?: Readonly<Record<string, string>>): OptionNames {
   return new OptionNames(callName, CALL_KEYS, aliases);
 }
@@ -101,13 +95,13 @@ function isAbsent(value: unknown): boolean {
   return value === undefined || value === null;
 }
 
-/** Removes case, separators and a unit of time: `delay_ms`, `delayMs`, `delaySeconds` and `delay` all give `delay`. */
+/** Removes case, separators and a time unit: `delay_ms`, `delayMs` and `delaySeconds` all become `delay`. */
 function normalizeKey(key: string): string {
   const words = key.replace(/([a-z])([A-Z])/g, '$1_$2').toLowerCase();
   return words.replace(/[_-](in[_-])?(ms|millis|milliseconds|s|secs?|seconds|minutes)$/, '').replace(/[_\- ]/g, '');
 }
 
-/** Short words differ by one character by chance (`date` and `rate`), so these must also start alike. */
+/** Unrelated short words can differ by one character (`date`, `rate`), so short names must share the first one. */
 function isTypo(typed: string, name: string): boolean {
   if (name.length < 4 || (name.length < 6 && typed[0] !== name[0])) return false;
   return typed === `${name}ms` || editDistance(typed, name) <= (name.length < 8 ? 1 : 2);

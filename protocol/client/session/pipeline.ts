@@ -1,7 +1,4 @@
-/**
- * Sends the commands of a lane to the leader of its group: in the order of their numbers, and many without waiting for answers. When the connection or the
- * leader is lost, it sends them again in the same order.
- */
+/** Pipelines a lane's commands to the leader in sequence order, and resends them after a reconnect or failover. */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import type { Link } from '../links/link.js';
@@ -11,35 +8,33 @@ import type { Session } from './session.js';
 import { SendQueue } from './waiting.js';
 import { SendWindow } from './window.js';
 
-/** Bytes of command bodies that one lane may have under way: far fewer than may wait to be sent on one connection. */
+/** Limit on a lane's command bodies in flight. It is far below the limit of a connection's send buffer. */
 const IN_FLIGHT_BYTES_MAX = 8 << 20;
-/** Time that a node which may not be the leader has to answer, ms: until then the whole lane waits. */
+/** How long the whole lane waits for a response from a node that may not be the leader. */
 const BARRIER_TIMEOUT_MS = 250;
 
-/** A pipeline. Its lane deals with the answers. */
 export class CommandPipeline {
   readonly route: LeaderRoute;
   readonly sendQueue = new SendQueue();
   readonly window = new SendWindow();
-  /** Calls that were answered PENDING, by number. */
+  /** Calls that got a PENDING response and are waiting for their outcome, by sequence number. */
   readonly pending = new Map<number, Call>();
-  /** The session of the commands; 0 while none is open, and then nothing is sent. */
+  /** The current session id, or 0 if no session is open, in which case nothing is sent. */
   sessionId = 0;
   readonly #group: string;
   readonly #clientSession: Session;
   readonly #timers: TimerHeap;
   readonly #rejectCall: (call: Call, error: ConcordError) => void;
-  /** Calls to be sent again out of order: pending ones, and a `lane.void` for each call that was given up and may be lent a message. */
+  /** Calls to resend out of order: pending calls, and the `lane.void` of abandoned calls that may hold a message. */
   readonly #resends = new Set<Call>();
-  /** The number to be sent next: all numbers below are sent or answered. */
+  /** The next sequence number to send. All lower numbers are in flight or have a response. */
   #cursor = 1;
-  /** A call that was sent to a node which may not lead. Until it is answered nothing else is sent. */
+  /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
   #barrier: Call | undefined;
   readonly #barrierTimer = new CallbackTimer(() => this.#onBarrierTimeout());
-  /** A link has room again. */
   readonly #onDrain = () => this.wake();
 
-  /** `refuse` is called for a call that cannot be sent to the node that its caller wants. */
+  /** `rejectCall` is called for a call that cannot be sent to the node that its caller chose. */
   constructor(group: string, session: Session, rejectCall: (call: Call, error: ConcordError) => void) {
     this.#group = group;
     this.#clientSession = session;
@@ -48,7 +43,7 @@ export class CommandPipeline {
     this.route = new LeaderRoute(group, session, () => this.wake());
   }
 
-  /** A leader or a link may have changed, or a pause is over. */
+  /** Resumes sending after a backoff, or after a leader or link may have changed. A new leader gets all calls again. */
   wake(): void {
     if (this.route.refreshLeader()) {
       this.#cursor = this.window.first;
@@ -58,7 +53,7 @@ export class CommandPipeline {
     this.sendReady();
   }
 
-  /** Sends all that may be sent. */
+  /** Sends as many calls as the window, the link and the session allow. */
   sendReady(): void {
     if (this.sessionId === 0 || this.#barrier !== undefined || this.route.isBackingOff) return;
     if (this.#nextCall() === undefined) return;
@@ -84,13 +79,12 @@ export class CommandPipeline {
     }
   }
 
-  /** True when the way to the leader is free: a command would be sent at once. */
   get canSendNow(): boolean {
     const { leader, isBackingOff } = this.route;
     return this.#barrier === undefined && !isBackingOff && leader?.isUp === true && this.#clientSession.canSend();
   }
 
-  /** Ignores the answer to the last attempt, if it has not come yet. */
+  /** Ignores the response to the call's attempt in flight, if there is one, and marks the call as in doubt. */
   abandonAttempt(call: Call): void {
     if (call.correlation === 0) return;
     call.link?.forget(call.correlation);
@@ -99,13 +93,12 @@ export class CommandPipeline {
     this.clearBarrier(call);
   }
 
-  /** Has a call sent again. */
   scheduleResend(call: Call): void {
     if (call.stage === 'pending') this.#resends.add(call);
     else if (call.stage === 'numbered') this.#cursor = Math.min(this.#cursor, call.sequence);
   }
 
-  /** The caller has given up: a `lane.void` takes the place of the call. */
+  /** Replaces an abandoned call with a `lane.void` command. */
   voidCall(call: Call): void {
     if (call.stage === 'pending') {
       call.convertToVoid();
@@ -113,19 +106,18 @@ export class CommandPipeline {
       return;
     }
     this.window.voidCall(call);
-    // The whole lane waits for the answer to this call.
+    // The whole lane is blocked until this call gets a response, so resend it now.
     if (this.#barrier === call) {
       this.abandonAttempt(call);
       this.scheduleResend(call);
-    } else if (call.reservesMessages) this.#resends.add(call); // Give the message back at once, before the answer comes.
+    } else if (call.reservesMessages) this.#resends.add(call); // Requeue the message without waiting for a response.
   }
 
-  /** An attempt was answered or lost: the lane does not wait for it any more. */
   clearBarrier(call: Call): void {
     if (this.#barrier === call) this.#barrier = undefined;
   }
 
-  /** The session has ended, and with it all numbers and pending calls. */
+  /** Drops all pending calls and restarts the sequence numbers, after the session has ended. */
   reset(): void {
     this.pending.clear();
     this.#resends.clear();
@@ -135,7 +127,7 @@ export class CommandPipeline {
     this.#barrier = undefined;
   }
 
-  /** The node that was asked says nothing: the call goes to the leader, and all calls behind it. */
+  /** The node did not respond in time, so the barrier call and all later calls go to the leader instead. */
   #onBarrierTimeout(): void {
     const call = this.#barrier;
     if (call === undefined) return;
@@ -151,7 +143,7 @@ export class CommandPipeline {
     this.sendReady();
   }
 
-  /** The next call to be sent: first those in `#again`, then numbers in order, then calls without a number. */
+  /** Returns the next call to send: out-of-order resends first, then numbered calls in order, then new calls. */
   #nextCall(): Call | undefined {
     for (const call of this.#resends) {
       if (call.stage === 'pending' || (call.stage === 'numbered' && call.sequence < this.#cursor)) return call;

@@ -1,4 +1,4 @@
-/** Questions of programs: a read or an admin word, put to one node at a time. A program can give them up. */
+/** Runs an application's read or admin request as a query that returns a promise and can be cancelled. */
 import { ConcordError } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
 import type { Link } from '../links/link.js';
@@ -10,12 +10,12 @@ import { decodeReply } from './treatment.js';
 import type { CallResponse } from './types.js';
 import { QUEUED_CALLS_MAX } from './waiting.js';
 
-/** What kind of question it is, and which of the two kinds of answers fits. */
+/** A query's properties, and the kind of response message that it expects. */
 export type QueryKind = Pick<QuerySpec, 'hasEffect' | 'group' | 'atMostOnce'> & {
   readonly responseKind: 'reply' | 'answer';
 };
 
-/** Asks a node and waits for an answer that fits. @throws ConcordError OVERLOADED, and what an `Ask` ends in */
+/** @throws ConcordError OVERLOADED if too many queries are in flight, or the error with which the query fails */
 export function runQuery(
   queries: Queries,
   { node, signal, timeout_ms, tracer }: ResolvedOptions,
@@ -64,7 +64,6 @@ export function runQuery(
   return promise.finally(onAbort(signal, abort));
 }
 
-/** Resolves with the value in an answer, or rejects with the refusal in it. */
 function settleQuery(
   response: MessageOf<'reply'> | MessageOf<'answer'>,
   { node }: Link,

@@ -1,4 +1,4 @@
-/** Where a lane sends its commands: to the leader of its group. After a refusal there is a pause. While no leader is known, one node after the other is asked. */
+/** Routes a lane's commands to the leader. Backs off after rejections, and probes each node if no leader is known. */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { Backoff } from '../links/backoff.js';
 import type { Link } from '../links/link.js';
@@ -6,11 +6,10 @@ import type { LinkPool } from '../links/links.js';
 import type { Call } from './call.js';
 import type { Session } from './session.js';
 
-/** Pauses before refused commands are sent again, ms. News of a leader ends a pause at once. */
+/** Backoff before rejected commands are resent. Learning of a new leader ends the backoff immediately. */
 const BACKOFF_MS_MIN = 25;
 const BACKOFF_MS_MAX = 1000;
 
-/** The route of one lane. */
 export class LeaderRoute {
   readonly #group: string;
   readonly #links: LinkPool;
@@ -21,13 +20,11 @@ export class LeaderRoute {
   #leader: Link | undefined;
   #epoch = 0;
   #consecutiveRejections = 0;
-  /** A pause has ended, and no leader is known yet: the next node may be asked. */
+  /** True if the next node can be probed for the leader, because a backoff has ended. */
   #canProbe = false;
-  /** How many nodes may still be asked before the next pause. */
   #probesLeft = 0;
   #lastProbed: Link | undefined;
 
-  /** `ready` is called at the end of each pause. */
   constructor(group: string, { queries, follow }: Session, onBackoffEnd: () => void) {
     this.#group = group;
     this.#links = queries.links;
@@ -41,17 +38,15 @@ export class LeaderRoute {
     });
   }
 
-  /** The link on which commands are pipelined. */
   get leader(): Link | undefined {
     return this.#leader;
   }
 
-  /** True during a pause. */
   get isBackingOff(): boolean {
     return this.#backoffTimer.slot >= 0;
   }
 
-  /** Looks for a new leader. Returns true if there is one: then a pause ends, and commands have to be sent again. */
+  /** Returns true if the leader has changed. The backoff then ends, and the caller must resend its commands. */
   refreshLeader(): boolean {
     const leader = this.#links.leaderLink(this.#group);
     const epoch = this.#links.epoch(this.#group);
@@ -63,7 +58,7 @@ export class LeaderRoute {
     return true;
   }
 
-  /** The link on which `call` can be sent now, or undefined. */
+  /** Returns the link on which `call` can be sent now, or undefined if there is none. */
   chooseLink(call: Call): Link | undefined {
     if (!call.isLibraryOwned) {
       const chosen =
@@ -77,33 +72,32 @@ export class LeaderRoute {
     return this.#lastProbed;
   }
 
-  /** A command was answered on `link`: so that is the way to the leader. */
+  /** Records that a command got a response on `link`, which shows that the link leads to the leader. */
   recordSuccess(link: Link, term: number): void {
     this.#consecutiveRejections = 0;
     this.#backoff.reset();
     if (link !== this.#leader) this.#links.recordLeader(this.#group, term, link);
   }
 
-  /** A command was refused. After the first refusal the next attempt comes at once, after further ones there is a pause. */
+  /** Retries immediately after the first rejection, and with backoff after further consecutive rejections. */
   scheduleRetry(): void {
     if (this.isBackingOff) return;
     if (this.#consecutiveRejections++ > 0) this.backOff();
     else this.#timers.set(this.#backoffTimer, 0);
   }
 
-  /** The node that was asked has no part in the group, and knows no leader. The next node is asked at once, until all have been. */
+  /** Moves on from a node with no replica and no known leader. Backs off only after all nodes were probed. */
   probeNextNode(): void {
     this.refreshLeader();
     if (this.#probesLeft > 0) this.#canProbe = true;
     else this.backOff();
   }
 
-  /** Begins a pause, unless there is one. */
   backOff(): void {
     if (!this.isBackingOff) this.#timers.set(this.#backoffTimer, this.#backoff.next());
   }
 
-  /** Ends a pause, and does not call `ready`. */
+  /** Cancels the backoff without calling `onBackoffEnd`. */
   cancelBackoff(): void {
     this.#timers.clear(this.#backoffTimer);
   }

@@ -1,4 +1,7 @@
-/** The session of a client. The first command that needs it opens it, and keepalives to the leader of `c` renew it. The clock tells when it may have ended. */
+/**
+ * Opens a client's session on demand, and renews it with keepalives to the leader of the coordination group. The lease
+ * is the time during which, by the local clock, the cluster cannot have expired the session.
+ */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { discountClockDrift } from '../../clock.js';
 import { encode } from '../../codec.js';
@@ -15,40 +18,35 @@ import type { HopTracer } from './hops.js';
 import { decodeReply, retryActionFor } from './treatment.js';
 import type { SessionInfo } from './types.js';
 
-/** Keepalives within one TTL. */
 const KEEPALIVES_PER_TTL = 3;
-/** Time for one attempt to open a session, ms. While a session is needed another attempt follows. */
+/** Timeout of one attempt to open a session. Attempts repeat for as long as a session is needed. */
 const OPEN_TIMEOUT_MS = 5000;
-/** How long commands are held back, ms, while the cluster is asked whether the session has ended. */
+/** How long commands are held back while the client asks the cluster whether a suspended session has ended. */
 const EXPIRY_CHECK_TIMEOUT_MS = 500;
 
-/** How a session is opened. */
 export interface SessionSettings {
   readonly clientId: string;
   readonly ttl_ms: number;
   readonly follow: boolean;
-  /** What the session is for, where that matters to the cluster. */
+  /** The session's purpose, for special sessions that the cluster treats differently. */
   readonly purpose?: string;
 }
 
-/** What a session tells whoever watches it. Each watcher has the methods that it needs. */
 export interface SessionWatcher {
-  /** Something of this watcher waits for a session. */
   needsSession?(): boolean;
   onSessionOpened?(session: number): void;
-  /** The cluster refuses to open a session: what waits for one fails with this error. */
+  /** Called if the cluster rejects the request to open a session. Calls that wait for one must fail with `error`. */
   onSessionRejected?(error: ConcordError): void;
-  /** By the clock of this process the cluster may have ended the session. */
+  /** Called when the lease runs out by the local clock, so the cluster may have ended the session. */
   onSessionSuspended?(): void;
-  /** The session is out of danger: the cluster keeps it for a while longer. */
+  /** Called when a suspended session has a valid lease again. */
   onSessionRenewed?(): void;
-  /** Commands may go out again. */
+  /** Called when commands can be sent again after they were held back. */
   onSessionReady?(): void;
-  /** The session has ended, whoever said so. */
   onSessionLost?(session: number): void;
 }
 
-/** The session of a client. After the end of one, the same object stands for the next. */
+/** A client's current session. After a session ends, the same object represents the next one. */
 export class Session {
   readonly queries: Queries;
   readonly follow: boolean;
@@ -57,16 +55,14 @@ export class Session {
   readonly #timers: TimerHeap;
   readonly #watchers: SessionWatcher[] = [];
   readonly #keepaliveTimer = new CallbackTimer(() => this.#onKeepaliveTimer());
-  /** Rings when the session may have ended. It does not wait until input is read: locks have to be given up at this moment. */
+  /** Fires when the lease runs out, without waiting for pending input, because locks must be dropped on time. */
   #leaseTimer: Timer | undefined;
   #id = 0;
-  /** Until this time, by the clock of this process, the cluster cannot have ended the session. */
   #leaseEnd_ms = 0;
   #state: SessionInfo['state'] = 'none';
-  /** Whether the cluster has been asked if the session has ended, since it came in danger. */
+  /** Progress of the check whether a suspended session has ended. */
   #expiryCheck: 'none' | 'asked' | 'unanswered' = 'none';
 
-  /** `deputy`: renews the session while the event loop is busy. */
   constructor(queries: Queries, settings: SessionSettings, keepaliveThread?: KeepaliveThread) {
     this.queries = queries;
     this.follow = settings.follow;
@@ -75,12 +71,12 @@ export class Session {
     this.#timers = queries.timers;
   }
 
-  /** Watchers are told in the order in which they came. */
+  /** Watchers are notified in registration order. */
   watch(watcher: SessionWatcher): void {
     this.#watchers.push(watcher);
   }
 
-  /** True for a session that this client does not know to have ended. */
+  /** True if the session is open or suspended, that is, not known to have ended. */
   get isOpen(): boolean {
     return this.#state === 'open' || this.#state === 'suspended';
   }
@@ -93,20 +89,20 @@ export class Session {
     return { id: this.#id, state: this.#isLeaseOverdue ? 'suspended' : this.#state };
   }
 
-  /** Remaining time in which the cluster cannot let the session expire, ms. Negative once that time has passed. */
+  /** Time during which the cluster cannot expire the session. Negative once the lease has run out. */
   get leaseRemaining_ms(): number {
     return Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms) - this.#timers.now();
   }
 
-  /** True while the cluster cannot have ended the session. `now_ms`: the present time, if the caller knows it. */
+  /** True while the cluster cannot have expired the session. Suspends the session if the lease has run out. */
   hasValidLease(now_ms = this.#timers.now()): boolean {
     if (this.#state === 'open' && now_ms >= this.#leaseEnd_ms) this.#onLeaseEnd(now_ms);
     return this.#state === 'open';
   }
 
   /**
-   * True when commands may go out. Once the session may have ended, the cluster is asked first, so that nothing is sent in vain. Where nobody can be asked,
-   * commands go out all the same: queues need no leader of `c`.
+   * True if commands can be sent. A suspended session is first checked with the cluster, to avoid wasted commands. If
+   * that check is impossible, commands are sent anyway, because queues need no leader of the coordination group.
    */
   canSend(now_ms?: number): boolean {
     if (this.hasValidLease(now_ms) || this.#expiryCheck === 'unanswered') return true;
@@ -121,14 +117,14 @@ export class Session {
     return false;
   }
 
-  /** Opens a session unless there is one, or one is being opened. `hops`: of the call that needs it. */
+  /** Opens a session unless one is open or opening. `tracer` belongs to the call that needs the session. */
   ensureOpen(tracer?: HopTracer): void {
     if (this.#state !== 'none' && this.#state !== 'ended') return;
     this.#state = 'opening';
     this.#open(tracer);
   }
 
-  /** The cluster says that `session` has ended. Does nothing when that is an earlier session. */
+  /** Handles the cluster's report that `session` has ended. Ignores a report about an earlier session. */
   markEnded(session: number): void {
     if (session !== this.#id || (this.#state !== 'open' && this.#state !== 'suspended')) return;
     this.#state = 'ended';
@@ -137,35 +133,34 @@ export class Session {
     if (this.#isNeeded) this.ensureOpen();
   }
 
-  /** Ends the session for this client. No other follows. */
+  /** Marks the session as ended locally, without opening another one. */
   close(): void {
     this.stopRenewing();
     if (this.#state !== 'none') this.#state = 'ended';
   }
 
-  /** Renews the session no longer. */
   stopRenewing(): void {
     this.#timers.clear(this.#keepaliveTimer);
     this.#leaseTimer?.cancel();
     this.keepaliveBridge.endSession();
   }
 
-  /** The cluster may have ended the session, and no timer has told so yet: timers may be late, above all in a process that slept. */
+  /** True if the lease has run out but its timer has not fired yet, for example because the process was asleep. */
   get #isLeaseOverdue(): boolean {
     return this.#state === 'open' && this.#timers.now() >= Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms);
   }
 
-  /** As `#sureUntil_ms`, but by the keepalives of the deputy. */
+  /** The end of the lease according to the keepalives of the keepalive thread. */
   get #threadLeaseEnd_ms(): number {
     return this.keepaliveBridge.threadRenewed_ms + this.#leaseDuration_ms;
   }
 
-  /** How long the session is sure after a keepalive was sent. The leader counts from its arrival. */
+  /** The lease's duration from when a keepalive is sent. This is safe because the leader counts from its arrival. */
   get #leaseDuration_ms(): number {
     return discountClockDrift(this.#settings.ttl_ms);
   }
 
-  /** If an answer is lost a second session may be opened. The first one expires. */
+  /** If a response is lost, the retry may open a second session. The first session then expires unused. */
   #open(tracer?: HopTracer): void {
     const { clientId, ttl_ms, follow, purpose: name = '' } = this.#settings;
     const body = encode([clientId, ttl_ms]);
@@ -227,14 +222,14 @@ export class Session {
     for (const watcher of this.#watchers) watcher.onSessionRejected?.(error);
   }
 
-  /** Sends a keepalive, to each new leader of `c` too, until it is time for the next one. */
+  /** Sends a keepalive, which is retried on each new leader until the next keepalive is due. */
   #onKeepaliveTimer(): void {
     const interval_ms = this.#settings.ttl_ms / KEEPALIVES_PER_TTL;
     this.#timers.set(this.#keepaliveTimer, interval_ms);
     this.#sendKeepalive(interval_ms, () => {});
   }
 
-  /** Asks the leader of `c` to keep the session for another TTL. `unsure` is called if the session is still in danger afterwards. */
+  /** Asks the leader to extend the session by one TTL. Calls `onUnconfirmed` if that fails or it stays suspended. */
   #sendKeepalive(timeout_ms: number, onUnconfirmed: () => void): void {
     const session = this.#id;
     new Query(
@@ -282,7 +277,7 @@ export class Session {
     this.#leaseTimer = this.#timers.setStrict(remaining_ms, () => this.#onLeaseEnd(this.#timers.now()));
   }
 
-  /** This loop has not renewed the session in time. The deputy may have. */
+  /** The event loop did not renew the session in time. Suspends the session unless the keepalive thread renewed it. */
   #onLeaseEnd(now_ms: number): void {
     this.#leaseEnd_ms = Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms);
     if (this.#leaseEnd_ms > now_ms) this.#setLeaseTimer(now_ms);
@@ -297,7 +292,7 @@ export class Session {
   }
 }
 
-/** True when another attempt may open a session. Calls that wait for it have deadlines of their own. */
+/** True if opening a session can be retried after this error. The calls that wait for it have their own timeouts. */
 function isTransient(code: ErrorCode): boolean {
   const action = retryActionFor(code);
   return code === 'DEADLINE' || code === 'UNREACHABLE' || action === 'elsewhere' || action === 'again';

@@ -1,24 +1,21 @@
-/** The calls of a lane that have no number yet, in the order of the calls. Their count and bytes are bounded. */
+/** A bounded FIFO queue of a lane's unsent calls, which have no sequence number yet. */
 import type { Call } from './call.js';
 
-/** Calls that may wait in one lane. Also the questions (reads, cached writes, admin words) that one client may have under way. */
+/** Limits the unsent calls of one lane, and also a client's in-flight queries (reads, cache writes, admin requests). */
 export const QUEUED_CALLS_MAX = 16_384;
-/** Bytes of the bodies that may wait in one lane. */
 const QUEUED_BYTES_MAX = 64 << 20;
 
-/** A queue of calls. Calls that are given up leave it. */
 export class SendQueue {
   #calls: Call[] = [];
   #head = 0;
   #liveCount = 0;
   #bytes = 0;
 
-  /** Calls that are still wanted. */
   get size(): number {
     return this.#liveCount;
   }
 
-  /** True when a further call with a body of `bytes` would be too much. */
+  /** True if adding a call with a body of `bytes` would exceed a limit. */
   isFull(bytes: number): boolean {
     return this.#liveCount >= QUEUED_CALLS_MAX || (this.#liveCount > 0 && this.#bytes + bytes > QUEUED_BYTES_MAX);
   }
@@ -29,7 +26,7 @@ export class SendQueue {
     this.#bytes += call.body.length;
   }
 
-  /** The oldest call that is still wanted. */
+  /** Returns the oldest call that was not abandoned. */
   peek(): Call | undefined {
     for (; this.#head < this.#calls.length; this.#head++) {
       const call = this.#calls[this.#head];
@@ -38,7 +35,7 @@ export class SendQueue {
     return undefined;
   }
 
-  /** Takes out the call that `peek` returned. */
+  /** Removes the call that `peek` returned. */
   shift(): void {
     const call = this.#calls[this.#head];
     if (call === undefined) return;
@@ -46,19 +43,17 @@ export class SendQueue {
     this.#onRemoved(call.body.length);
   }
 
-  /** `call` is wanted no more. */
   drop(call: Call): void {
     const { length } = call.body;
     call.finish();
     this.#onRemoved(length);
   }
 
-  /** The calls that are still wanted, in order. */
   toArray(): Call[] {
     return this.#calls.slice(this.#head).filter((call) => call.stage === 'waiting');
   }
 
-  /** Takes everything out, in order. */
+  /** Removes all calls and returns them in order. */
   clear(): Call[] {
     const calls = this.toArray();
     this.#calls = [];
@@ -68,7 +63,7 @@ export class SendQueue {
     return calls;
   }
 
-  /** Removes calls that are gone once they are the greater part, so that each call is moved once or twice at most. */
+  /** Compacts the array once half of its entries are dead, so that each call is moved at most once or twice. */
   #onRemoved(bytes: number): void {
     this.#liveCount--;
     this.#bytes -= bytes;

@@ -1,25 +1,23 @@
-/** The commands of a lane that have a number and no answer yet. Their numbers are less than LIMITS.window_max apart. */
+/** A sliding window of a lane's commands that await a response. It spans up to `LIMITS.window_max` sequence numbers. */
 import { LIMITS } from '../../limits.js';
 import type { Call } from './call.js';
 
-/** A window over the numbers of a lane. */
 export class SendWindow {
   readonly #ring: (Call | undefined)[] = new Array<Call | undefined>(LIMITS.window_max).fill(undefined);
   #first = 1;
   #next = 1;
   #bytes = 0;
 
-  /** The lowest number without an answer; the next number to be given when there is none. */
+  /** The lowest sequence number without a response, or `next` if the window is empty. */
   get first(): number {
     return this.#first;
   }
 
-  /** The next number to be given. */
   get next(): number {
     return this.#next;
   }
 
-  /** Every number up to this one has been answered. */
+  /** All sequence numbers up to this one have a response. */
   get confirmedUpTo(): number {
     return this.#first - 1;
   }
@@ -32,17 +30,15 @@ export class SendWindow {
     return this.#next - this.#first >= LIMITS.window_max;
   }
 
-  /** Bytes of all bodies in the window. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** The call with this number, while it is not answered. */
   at(sequence: number): Call | undefined {
     return sequence >= this.#first && sequence < this.#next ? this.#ring[sequence % LIMITS.window_max] : undefined;
   }
 
-  /** Gives `call` the next number. Only while the window is not full. */
+  /** Assigns the next sequence number to `call`. The window must not be full. */
   add(call: Call): void {
     call.sequence = this.#next++;
     call.stage = 'numbered';
@@ -50,7 +46,6 @@ export class SendWindow {
     this.#bytes += call.body.length;
   }
 
-  /** `call` has been answered. */
   remove(call: Call): void {
     if (this.at(call.sequence) !== call) return;
     this.#ring[call.sequence % LIMITS.window_max] = undefined;
@@ -58,7 +53,7 @@ export class SendWindow {
     while (this.#first < this.#next && this.#ring[this.#first % LIMITS.window_max] === undefined) this.#first++;
   }
 
-  /** Takes back the number of a call that has surely not run. Returns false when a later number has been given. */
+  /** Frees the sequence number of a call that definitely did not run. Returns false if a later one was assigned. */
   retract(call: Call): boolean {
     if (call.sequence !== this.#next - 1) return false;
     this.remove(call);
@@ -67,14 +62,14 @@ export class SendWindow {
     return true;
   }
 
-  /** Turns `call` into a `lane.void` with the same number. */
+  /** Replaces `call` with a `lane.void` that has the same sequence number. */
   voidCall(call: Call): void {
     const previousBytes = call.body.length;
     call.convertToVoid();
     if (this.at(call.sequence) === call) this.#bytes += call.body.length - previousBytes;
   }
 
-  /** Takes out all calls, in order. Numbers begin with 1 again. */
+  /** Removes all calls and returns them in order. Sequence numbers restart at 1. */
   clear(): Call[] {
     const calls: Call[] = [];
     for (let sequence = this.#first; sequence < this.#next; sequence++) {

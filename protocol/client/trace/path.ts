@@ -1,6 +1,6 @@
 /**
- * The way of a call, put together from what its client noted and what nodes have told. Each tells times by its own clock, so only durations count: what a node
- * did is put in the middle between question and answer, and half of the rest is the way there.
+ * Builds a call's critical path from the timings of the client and the nodes. Their clocks differ, so only durations
+ * are used: a node's work is centered between request and response, and the rest counts as network time.
  */
 import type { EntryTimings, TraceHop } from '../../told.js';
 import {
@@ -12,25 +12,25 @@ import {
   workInterval,
 } from '../../waits.js';
 
-/** An entry of a log, as its leader and the other members tell of it. */
+/** The timings of a Raft log entry, as reported by the leader and the other members. */
 export interface TracedEntry {
   readonly leader: string;
   readonly times: EntryTimings;
   readonly memberDuration: MemberDiskTime;
-  /** Who has sent the command, and which, for those that ended the wait of another one; else ''. */
+  /** For an entry that ended another command's wait: the sending client and its command. Otherwise ''. */
   readonly sender: string;
 }
 
-/** What has been found out about entries; undefined where nobody has told. */
+/** Returns the timings of a log entry, or undefined if no node reported them. */
 export type EntryLookup = (group: string, index: number) => TracedEntry | undefined;
 
-/** A part of the way. Those that are not `beside` follow each other without gaps, from the call to its end. */
+/** An interval of a traced call. Segments that are not concurrent cover the whole call without gaps. */
 export interface PathSegment extends WaitInterval {
-  /** It went on meanwhile, and nobody waited for it. */
+  /** True if the segment ran concurrently with the critical path, so the call did not wait for it. */
   readonly isConcurrent?: true;
 }
 
-/** The way of a call that lasted from `began` to `ended`. `leaderless`: the group whose leader the client did not know at first, or ''. */
+/** Returns the segments of a call. `leaderlessGroup` is a Raft group whose leader was unknown at first, or ''. */
 export function buildPath(
   hops: readonly TraceHop[],
   {
@@ -54,7 +54,7 @@ class PathBuilder {
     this.#leaderlessGroup = leaderlessGroup;
   }
 
-  /** Goes back from the end: of requests that were under way together, the one that was answered last held the call up. */
+  /** Walks backward from the end of the call. Among concurrent requests, the last to finish is on the critical path. */
   callSegments(where: string, hops: readonly TraceHop[], started_ms: number, ended_ms: number): PathSegment[] {
     const segments: PathSegment[][] = [];
     const endOf = (hop: TraceHop) => (hop.isWaiting ? ended_ms : (hop.ended ?? hop.answered ?? ended_ms));
@@ -72,7 +72,7 @@ class PathBuilder {
     return segments.flat();
   }
 
-  /** Between two requests. Where the one before was refused, or nobody was known to ask, the next one waited for a leader. */
+  /** The gap between two requests counts as waiting for a leader if it follows a rejection or no leader was known. */
   #gapSegment(
     where: string,
     last: TraceHop | undefined,
@@ -90,7 +90,7 @@ class PathBuilder {
     const answered = hop.answered ?? end;
     if (refused !== '') return [{ what: 'refused', where: node, who: refused, from: sent, to: answered }];
     const entry = hop.group === '' ? undefined : this.#findEntry(hop.group, hop.index);
-    // The cache of a node asks without being told: then its command was with the leader for as long as its entry needed.
+    // A node's cache sends commands without tracing them, so use the entry's append and commit times instead.
     const { appended = null, committed = null } = entry?.times ?? {};
     const atNode =
       told ?? (appended === null || committed === null ? null : { arrived: appended, answered: committed });
@@ -113,7 +113,7 @@ class PathBuilder {
       : [...requestSegments, ...this.#waitQueueSegments(where, hop, answered, end, clockOffset_ms)];
   }
 
-  /** What the node did between the arrival of the request and its answer. */
+  /** Returns what the node did between the arrival of the request and its response. */
   #nodeSegments(
     { node, told }: TraceHop,
     entry: TracedEntry | undefined,
@@ -133,7 +133,7 @@ class PathBuilder {
     return [...waits.slice(0, -1), { ...last, ...waitDetails }];
   }
 
-  /** The wait in a line: until somebody else did something, and then until that was safe. `ahead`: of the clock of the leader. */
+  /** Splits time in a wait queue into the wait for another client's command and that command's commit. */
   #waitQueueSegments(
     where: string,
     { group, endedBy, heldBy }: TraceHop,
@@ -163,7 +163,7 @@ class PathBuilder {
   }
 }
 
-/** Disks that had the entry too, and that nobody waited for. */
+/** Returns the disk writes of the entry that its commit did not wait for. */
 function concurrentWrites({ leader, times, memberDuration }: TracedEntry): PathSegment[] {
   const { appended, saved, committed, members } = times;
   const leaderWrites =
@@ -182,7 +182,7 @@ function concurrentWrites({ leader, times, memberDuration }: TracedEntry): PathS
   }));
 }
 
-/** The way from one node to another. The cache of a node may ask the node itself. */
+/** Returns the network time between two nodes. A request from a node's cache to the same node counts as work. */
 function networkSegment(where: string, who: string, from: number, to: number): WaitInterval {
   return where === who ? workInterval(where, from, to) : { what: 'way', where, who, from, to };
 }
@@ -191,7 +191,7 @@ function shiftSegments(segments: readonly PathSegment[], offset_ms: number): Pat
   return segments.map((segment) => ({ ...segment, from: segment.from + offset_ms, to: segment.to + offset_ms }));
 }
 
-/** No clock is so exact that what a node did always fits between question and answer. */
+/** Clock errors can make a node's work appear to extend beyond the request or the response, so clamp it. */
 function clampSegments(segments: readonly PathSegment[], min: number, max: number): PathSegment[] {
   return segments.map((segment) =>
     segment.isConcurrent

@@ -1,4 +1,4 @@
-/** A trace as programs use it: notes what their calls ask, and then has the nodes tell what they did meanwhile. */
+/** Implements `Trace`: records the requests of traced calls, then queries the nodes for their timings. */
 import { COORDINATION_GROUP } from '../../groups.js';
 import type { EntryTimings, TraceHop } from '../../told.js';
 import { describeWait, type WaitInterval } from '../../waits.js';
@@ -8,11 +8,10 @@ import { fullResponse } from '../session/receipts.js';
 import type { Trace, TraceReport } from '../session/types.js';
 import { buildPath, type PathSegment, type TracedEntry } from './path.js';
 
-/** Time for each question about what has been, ms. */
 const QUERY_TIMEOUT_MS = 1000;
-/** A member that nobody waited for may still be writing. The leader is asked again after these pauses, ms. */
+/** Delays between timing queries to the leader, which repeat while a slower member is still writing the entry. */
 const POLL_DELAYS_MS = [0, 20, 80, 250] as const;
-/** Entries that are looked through for those that gave a waiting command what it wanted. */
+/** Maximum number of log entries to search for the commands that ended a traced command's wait. */
 const LOG_ROWS_MAX = 100;
 
 const UNKNOWN_TIMES: EntryTimings = { appended: null, saved: null, committed: null, members: [] };
@@ -54,7 +53,7 @@ export class CallTrace extends HopTracer implements Trace {
     );
   }
 
-  /** Resolves when each node has told of its requests, or does not do so in time. */
+  /** Resolves when every node has reported its timings, or after `QUERY_TIMEOUT_MS`. */
   #awaitTimings(): Promise<void> {
     return new Promise((resolve) => {
       const timeoutTimer = this.#connection.timers.setStrict(QUERY_TIMEOUT_MS, resolve);
@@ -65,7 +64,7 @@ export class CallTrace extends HopTracer implements Trace {
     });
   }
 
-  /** `behind`: the entry of the command that waited for this one. */
+  /** `waiterIndex` is the log index of the command whose wait this entry ended, if any. */
   async #fetchEntry(
     leader: string,
     group: string,
@@ -79,7 +78,7 @@ export class CallTrace extends HopTracer implements Trace {
       times = await this.#queryAdmin<EntryTimings>(leader, 'trace', { group, index });
       if (times?.members.every(([, sent, answered]) => sent === null || answered !== null) !== false) break;
     }
-    // A leader of an earlier release can still tell who sent the entry.
+    // A leader of an earlier release reports no timings, but can still identify the entry's sender.
     if (times === undefined)
       return { leader, times: UNKNOWN_TIMES, memberDuration: () => undefined, sender: await sender };
     const durations = new Map<string, number>();
@@ -95,8 +94,8 @@ export class CallTrace extends HopTracer implements Trace {
   }
 
   /**
-   * Who sent the command that ended a wait, and what it was: `ada (release deploy)`. Whoever did the same since the wait began is named too, for each had a
-   * part of what was wanted.
+   * Describes the client and command that ended a wait, such as `ada (release deploy)`. Also names other clients that
+   * sent the same command during the wait, because each of them held part of what was requested.
    */
   async #describeSender(leader: string, group: string, index: number, waiterIndex: number): Promise<string> {
     const from = Math.max(waiterIndex + 1, index - LOG_ROWS_MAX + 1);
@@ -119,7 +118,7 @@ export class CallTrace extends HopTracer implements Trace {
     return row.client.replace(/^cache:/, 'the cache of ');
   }
 
-  /** What a node answers; undefined when it cannot, may not, or does not know the word. */
+  /** Returns undefined if the admin request fails, for example because it is forbidden or unsupported. */
   async #queryAdmin<T>(node: string, word: string, argument: object): Promise<T | undefined> {
     const options = { timeout_ms: QUERY_TIMEOUT_MS, signal: undefined, node, fence: '', onReceipt: undefined };
     const buildMessage = (correlation: number, deadline_ms: number) =>
@@ -133,7 +132,7 @@ export class CallTrace extends HopTracer implements Trace {
   }
 }
 
-/** Commands among these requests, and among what caches asked for them. */
+/** Returns the hops that ran a command, including those that a node's cache sent on behalf of the call. */
 function commandHops(hops: readonly TraceHop[]): TraceHop[] {
   return hops.flatMap((hop) => [
     ...(hop.group !== '' && hop.index > 0 && hop.refused === '' ? [hop] : []),
@@ -141,7 +140,7 @@ function commandHops(hops: readonly TraceHop[]): TraceHop[] {
   ]);
 }
 
-/** What a command does to what: `release deploy` of `release deploy x1`. */
+/** Returns a command's verb and object, such as `release deploy` for `release deploy x1`. */
 function summarizeCommand(command: string): string {
   return command.split(/[ ,]+/).slice(0, 2).join(' ');
 }
@@ -161,7 +160,7 @@ function buildReport(segments: readonly PathSegment[], started_ms: number): Trac
   };
 }
 
-/** The whole time, and what most of it was spent on. */
+/** Returns a sentence with the total time and its largest component. */
 function formatSummary(waits: readonly WaitInterval[]): string {
   const sums = new Map<string, number>();
   for (const wait of waits) sums.set(describeWait(wait), (sums.get(describeWait(wait)) ?? 0) + wait.to - wait.from);

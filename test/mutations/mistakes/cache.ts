@@ -1,4 +1,4 @@
-/** Mistakes with the caches: what is told too early, given to two, or lost with a node. */
+/** Cache mutations: writes that are visible too early, cache lines with two owners, and writes lost with a node. */
 import type { DirectedTest, Mutation } from '../mutation.js';
 
 const BACKUPS = 'node/cache/backups.ts';

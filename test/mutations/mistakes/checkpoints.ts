@@ -1,4 +1,6 @@
-/** Mistakes with checkpoints: what is written down and as of when, what comes back from it, and how much of the log it stands in for. */
+/**
+ * Checkpoint mutations: which state is written and as of which index, what is restored, and when the log is compacted.
+ */
 import type { Mutation } from '../mutation.js';
 
 const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';

@@ -1,4 +1,4 @@
-/** Mistakes in the client library: numbers, retries, doubt, and how long a session is sure. */
+/** Client library mutations: sequence numbers, retries, indefinite errors, and the duration of a session's lease. */
 import type { Mutation } from '../mutation.js';
 
 const LANE = 'protocol/client/session/lane.ts';

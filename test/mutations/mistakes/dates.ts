@@ -1,4 +1,4 @@
-/** Mistakes with dates: whose clock counts, when it is told, and what a date must never do. */
+/** Wall-clock mutations: which node's clock is trusted, when timestamps are proposed, and how time may advance. */
 import type { Mutation } from '../mutation.js';
 
 const WALL_CLOCK = 'node/services/dates.ts';

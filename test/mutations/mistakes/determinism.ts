@@ -1,4 +1,4 @@
-/** Mistakes that make replicas differ, crash every replica, or write rows that cannot be read back. */
+/** Mutations that make replicas diverge, crash every replica, or write rows that cannot be loaded. */
 import type { DirectedTest, Mutation } from '../mutation.js';
 
 const DIFFERENTIAL_TEST_FILE = 'test/differential/differential.test.ts';

@@ -1,4 +1,4 @@
-/** Mistakes in elections: votes and terms, their durability, PreVote, stepping down and handing over. */
+/** Election mutations: votes and terms, their durability, PreVote, stepping down and leadership transfer. */
 import type { Mutation } from '../mutation.js';
 
 const DURABILITY = 'node/raft/durability.ts';

@@ -1,4 +1,4 @@
-/** Mistakes with files: names that tell of bytes which are not there, bytes that go too early, and changes that are not in one order. */
+/** File storage mutations: files whose contents are missing, chunks deleted too early, and versions out of order. */
 import type { Mutation } from '../mutation.js';
 
 const GARBAGE_COLLECTOR = 'node/files/collecting.ts';

@@ -1,4 +1,4 @@
-/** Mistakes in the services of locks, semaphores and fences, and in what the client library makes of them. */
+/** Mutations of locks, semaphores and fencing tokens, in the services and in the client library. */
 import type { Mutation } from '../mutation.js';
 
 const ACQUIRE_HANDLER = 'node/services/locks/asking.ts';

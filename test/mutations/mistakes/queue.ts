@@ -1,4 +1,4 @@
-/** Mistakes in the services: messages, those who wait for them, and state that is not the same on every replica. */
+/** Queue service mutations: lost messages, mishandled waiters, and state that differs between replicas. */
 import type { Mutation } from '../mutation.js';
 
 const BACKLOG = 'node/services/messages/backlog.ts';

@@ -1,4 +1,6 @@
-/** Mistakes in reads without the log: ReadIndex, its rounds, and what waits for what. */
+/**
+ * Mutations of reads that bypass the log: ReadIndex, its heartbeat rounds, and the conditions that a read waits for.
+ */
 import type { Mutation } from '../mutation.js';
 
 const HEARTBEAT = 'node/raft/heartbeat.ts';

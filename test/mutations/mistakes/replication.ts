@@ -1,4 +1,4 @@
-/** Mistakes in replication and commitment: what is counted, what is compared, what is cut, and what counts as durable. */
+/** Mutations of log replication and commitment: quorum counting, consistency checks, truncation and durability. */
 import type { Mutation } from '../mutation.js';
 
 const DURABILITY = 'node/raft/durability.ts';
@@ -63,7 +63,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         before: 'advanceCommit(s, Math.min(message.commit, verified));',
         after: 'advanceCommit(s, Math.min(message.commit, s.log.last));',
       },
-      // Harmless by itself: a leader may well look further back than it has to. As it is, it hits the very place where logs part.
+      // This edit is harmless alone, because a leader may probe further back than necessary. Without it, the leader
+      // finds the exact point where the logs diverge, which hides the bug.
       { file: REPLICATION, before: 'probe(s, from, agreed + 1);', after: 'probe(s, from, Math.max(1, agreed - 8));' },
     ],
   },

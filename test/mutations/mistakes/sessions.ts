@@ -1,4 +1,4 @@
-/** Mistakes with sessions and lanes: exactly once, what an error promises, and who is alive. */
+/** Mutations of sessions and lanes: exactly-once execution, definite errors, and session expiry. */
 import type { Mutation } from '../mutation.js';
 
 const COMMANDS = 'node/requests/commands.ts';

@@ -1,4 +1,4 @@
-/** Mistakes with snapshots for members that are far behind, and with the repair of members that lost what they had. */
+/** Mutations of snapshots for lagging members, and of the repair of members that lost their data. */
 import type { Mutation } from '../mutation.js';
 
 const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';

@@ -1,4 +1,4 @@
-/** Mistakes in the log on disk: what is synced, what a power cut leaves, what rot looks like, and what is replayed. */
+/** Mutations of the write-ahead log: syncing, torn writes after a power failure, corruption, and replay. */
 import type { Mutation } from '../mutation.js';
 
 const LOG = 'node/storage/log.ts';

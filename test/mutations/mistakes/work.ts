@@ -1,4 +1,4 @@
-/** Mistakes with work queues: jobs that are lost, done twice, or given to two workers at a time. */
+/** Job queue mutations: jobs that are lost, processed twice, or delivered to two workers concurrently. */
 import type { Mutation } from '../mutation.js';
 
 const MESSAGES = 'node/services/messages/messages.ts';

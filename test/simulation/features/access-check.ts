@@ -1,39 +1,43 @@
 /**
- * Checks permissions. Each node checks a request against its own replica of `c`, so a change has taken effect once the
- * nodes have applied it. While a change is in flight, either the old or the new permissions can decide.
+ * Checks permissions. Each node authorizes a request against its own replica of the coordination group, so a change
+ * takes effect once the nodes have applied it. While a change is in flight, either the old or the new permissions can
+ * apply.
  */
 import type { Permission } from '../../../protocol/rights.js';
 import { InvariantViolation } from '../promise.js';
 
-/** The permissions of a user from one entry of `c` on. */
+/** A user's permissions, starting at one log index of the coordination group. */
 export interface PermissionGrant {
   readonly index: number;
-  /** Without wildcards. Null if the user was removed. */
+  /** The permissions, which contain no wildcards. Null if the user was removed. */
   readonly rights: readonly Permission[] | null;
 }
 
-/** A request of a user that has ended. */
+/** A completed request of a user, with the range of log indexes whose permissions could have applied to it. */
 export interface AccessAttempt {
   readonly description: string;
   readonly required: Permission;
   /** 'ok', or the error code. */
   readonly code: string;
-  /** An index of `c` that every node that could serve the request had applied before the request began. */
+  /** A coordination group log index that every node able to serve the request had applied before the request began. */
   readonly from: number;
-  /** The same as `from`, but before the client connected. After a failed login the library fails all further calls. */
+  /** Like `from`, but as of before the client connected, because a failed login makes all further calls fail. */
   readonly connectedFrom: number;
-  /** The commit index of `c` when the request ended. */
+  /** The commit index of the coordination group when the request completed. */
   readonly to: number;
-  /** True for a command that can wait. The removal of its user can end it with FORBIDDEN, before the connection closes. */
+  /** True for a blocking command. If its user is removed, it can fail with FORBIDDEN before the connection closes. */
   readonly canWait?: boolean;
   /**
-   * For a wait that received a message: the same as `from`, but before the message was sent. Permissions that were
-   * revoked by then must not deliver it, even if the wait began earlier.
+   * For a blocking consume that received a message: like `from`, but as of before the message was sent. If the
+   * permission was revoked by then, the message must not be delivered, even if the consume began earlier.
    */
   readonly sentFrom?: number;
 }
 
-/** `grants`: in log order. Returns true if the permissions left only one correct outcome. @throws BrokenPromise */
+/**
+ * Checks a request's outcome against `grants`, which are in log order. Returns true if only one outcome was correct.
+ *  @throws BrokenPromise
+ */
 export function checkAccessAttempt(grants: readonly PermissionGrant[], attempt: AccessAttempt): boolean {
   const { description, required, code, to } = attempt;
   const from = code === 'LOGIN_FAILED' ? attempt.connectedFrom : Math.max(attempt.from, attempt.sentFrom ?? 0);

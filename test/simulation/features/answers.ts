@@ -1,4 +1,6 @@
-/** Replays the committed log of a group and lists its successful commands, as the reference for the feature checks. */
+/**
+ * Replays the committed log of a Raft group and lists its successful commands, as the reference for the feature checks.
+ */
 import { decodeEntry } from '../../../node/services/entry.js';
 import type { GroupMachine } from '../../../node/services/group-machine.js';
 import type { Outcome } from '../../../node/services/machine.js';
@@ -9,27 +11,30 @@ import { COORDINATION_GROUP } from '../../../protocol/groups.js';
 import { type ArgumentOf, findOperation, type OperationName, type ResultOf } from '../../../protocol/operations.js';
 import type { CommittedEntry } from '../shadow.js';
 
-/** Entries of lower kinds belong to the Raft core. */
+/** Log entries with a lower kind number belong to the Raft core. */
 const FIRST_APPLICATION_KIND = 16;
 
-/** The position and the times of a log entry. */
+/** The index and timestamps of a log entry. */
 export interface LogPoint {
   readonly index: number;
   /** Cluster time, ms. */
   readonly time: number;
-  /** The Raft group's date, ms. */
+  /** The Raft group's wall-clock time, in ms. */
   readonly wallTime: number;
-  /** The true date at which the leader created the entry, ms since 1970; undefined if that was not observed. */
+  /** The true wall-clock time at which the leader created the entry, in ms since 1970. Undefined if not observed. */
   readonly createdAt: number | undefined;
-  /** The apply behaviour that was active for the entry (node/services/rules.ts); undefined stands for the newest. */
+  /** The version of the state machine rules that was active for the entry. Undefined means the newest version. */
   readonly rules?: number;
 }
 
-/** A command that succeeded. `at` is the entry that produced its result: for a wait, the entry that ended it. */
+/**
+ * A command that succeeded. `at` is the log entry that produced its result, which for a blocking command can be a later
+ * entry.
+ */
 export type CompletedCommand = {
   [N in OperationName]: {
     readonly operation: N;
-    /** The queue or key. */
+    /** The name of the queue or key. */
     readonly name: string;
     readonly session: number;
     readonly argument: ArgumentOf<N>;
@@ -38,7 +43,7 @@ export type CompletedCommand = {
   };
 }[OperationName];
 
-/** Called after each entry with the commands that succeeded in it. */
+/** Called after each log entry with the commands that succeeded in that entry. */
 export type ReplayVisitor = (at: LogPoint, completed: readonly CompletedCommand[], machine: GroupMachine) => void;
 
 /** Returns each successful command once, in log order, however often it was retried. */

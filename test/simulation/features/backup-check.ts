@@ -1,9 +1,12 @@
-/** Checks that a restored shard has a prefix of the shard's writes, including all that were acknowledged in time. */
+/**
+ * Checks that a restored shard contains a prefix of its writes, including all that were acknowledged before the backup.
+ */
 import { InvariantViolation } from '../promise.js';
 
 /**
- * `logged`: the shard's writes in log order. `acknowledged`: the writes to any shard that were acknowledged before the
- * backup began. `restored`: the writes that the restored shard has. @throws BrokenPromise
+ * Checks one restored shard. `logged` lists the shard's writes in log order, `acknowledged` the writes to any shard
+ * that were acknowledged before the backup began, and `restored` the writes in the restored shard.
+ *  @throws BrokenPromise
  */
 export function checkRestoredPrefix(
   group: string,

@@ -1,4 +1,7 @@
-/** Clients that write to every shard and take backups during faults. At the end, backups are restored and compared. */
+/**
+ * Workload that writes to every shard and takes backups during faults. At the end, it restores a backup and verifies
+ * it.
+ */
 import { LastBackup } from '../../../node/services/last-backup.js';
 import { BackupWriter, RECORD_KIND } from '../../../protocol/backup.js';
 import { listUsers } from '../../../protocol/client/listings.js';
@@ -14,17 +17,17 @@ import { checkRestoredPrefix } from './backup-check.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { RestoredCluster } from './restored-cluster.js';
 
-/** These are in different shards, if there are as many. */
+/** These queue names hash to different shards, if the cluster has enough shards. */
 const QUEUES = ['default', 'd', 'b', 'e'] as const;
 const SETTINGS = { rate: 7, keep_ms: 60_000, concurrency: 3 };
 const LOCK = 'guard';
 const KEY_PREFIX = 'write:';
-/** INVALID: the node has restarted or has waited too long for the next request, and has dropped the backup. */
+/** INVALID means that the node dropped the backup, because it restarted or waited too long for the next request. */
 const BACKUP_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, 'INVALID']);
 
 interface CompletedBackup {
   readonly bytes: Buffer;
-  /** The writes that were acknowledged before it began. */
+  /** The writes that were acknowledged before the backup began. */
   readonly acknowledged: ReadonlySet<number>;
 }
 
@@ -66,7 +69,7 @@ export class BackupWorkload implements ClientWorkload {
     return this.#write(client, timeout_ms);
   }
 
-  /** A healthy cluster must complete a backup. */
+  /** Retries until a backup has completed, which must be possible on a healthy cluster. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const { time } = this.#context.cluster;
     const deadline = time.now() + timeout_ms;
@@ -119,7 +122,7 @@ export class BackupWorkload implements ClientWorkload {
     await this.#write(client, undefined, { fence: lock.fence });
   }
 
-  /** Makes the requests of `concord backup`, which cannot run on simulated time itself. */
+  /** Takes a backup with the requests that `concord backup` sends. The command itself cannot run on simulated time. */
   async #backUp(client: Cluster): Promise<void> {
     const { cluster } = this.#context;
     const acknowledged = new Set(this.#acknowledged);
@@ -177,7 +180,10 @@ export class BackupWorkload implements ClientWorkload {
     }
   }
 
-  /** The newest token is the hardest to reject: the original cluster can have issued it after the backup. */
+  /**
+   * Checks that the restored cluster rejects old fencing tokens. The newest is the hardest case, because it can
+   * postdate the backup.
+   */
   async #checkFences(client: Cluster): Promise<void> {
     for (const fence of [...this.#fences.slice(0, 1), ...this.#fences.slice(-1)])
       for (const queue of QUEUES) {
@@ -197,7 +203,10 @@ export class BackupWorkload implements ClientWorkload {
   }
 }
 
-/** Checks that what `prepare` created is restored, on a cluster of one member. @throws BrokenPromise */
+/**
+ * Checks that the restored cluster has one member and everything that `prepare` created.
+ *  @throws BrokenPromise
+ */
 async function checkConfiguration(client: Cluster): Promise<void> {
   const { rate, keep_ms, concurrency } = await client.queue('configured').settings();
   const schedules = (await client.queue('configured').schedules()).map(({ name }) => name);

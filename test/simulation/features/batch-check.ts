@@ -1,16 +1,19 @@
-/** Checks batched enqueues: each call has its own outcome, and a client's calls take effect in the order made. */
+/** Checks batched enqueues: each call has its own outcome, and a client's calls take effect in call order. */
 import { InvariantViolation } from '../promise.js';
 
-/** A call of `enqueue`. */
+/** One recorded call of `enqueue`. */
 export interface EnqueueCall {
   readonly client: string;
   /** Unique among all calls. */
   readonly body: number;
-  /** The id that the call returned; 'rejected' for a definite error; 'unknown' for any other outcome, or none. */
+  /** The message ID that the call returned, 'rejected' for a definite error, or 'unknown' in any other case. */
   outcome: number | 'rejected' | 'unknown';
 }
 
-/** `calls`: in call order. `stored`: the messages that the log added to the queue. @throws BrokenPromise */
+/**
+ * Checks `calls`, which are in call order, against the messages that the Raft log stored in the queue.
+ *  @throws BrokenPromise
+ */
 export function checkEnqueues(
   calls: readonly EnqueueCall[],
   stored: readonly (readonly [body: number, id: number])[],

@@ -1,4 +1,4 @@
-/** Clients that enqueue many messages in one step, which the library batches, into a queue that is often nearly full. */
+/** Workload that issues bursts of enqueues, which the client library batches, to a queue that is often nearly full. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/codec.js';
 import type { CallChecker } from '../calls.js';
@@ -8,7 +8,7 @@ import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
 const QUEUE = 'batched';
 const BURST_CALLS_MAX = 12;
-/** A batched call has no options, so the client's default timeout applies. That is at most this long, ms. */
+/** Upper bound of the clients' default timeout, in ms. It applies to batched calls, because they have no options. */
 const DEFAULT_TIMEOUT_MS_MAX = 3000;
 
 export class BatchWorkload implements ClientWorkload {
@@ -64,14 +64,14 @@ export class BatchWorkload implements ClientWorkload {
 
   async #enqueueBurst(client: Cluster): Promise<void> {
     const { dice } = this.#context;
-    // A call with options is sent by itself, between two batches.
+    // A call with options is sent separately, between two batches.
     const enqueue = () => this.#enqueue(client, dice.happens(0.15) ? DEFAULT_TIMEOUT_MS_MAX : undefined);
     const codes = await Promise.all(Array.from({ length: 2 + dice.below(BURST_CALLS_MAX - 1) }, enqueue));
     if (codes.includes('ok') && codes.includes('QUEUE_FULL'))
       this.#context.recordCoverage('batch at a nearly full queue');
   }
 
-  /** Without `timeout_ms`, the call can be batched. */
+  /** Enqueues one message and records the outcome. The call can be batched only if `timeout_ms` is undefined. */
   async #enqueue(client: Cluster, timeout_ms: number | undefined): Promise<string> {
     const call: EnqueueCall = { client: client.clientId, body: this.#enqueues.length, outcome: 'unknown' };
     this.#enqueues.push(call);

@@ -1,4 +1,4 @@
-/** Each feature check accepts a correct history and rejects one that breaks its guarantee. */
+/** Tests that each feature check accepts a correct history and rejects a history that violates its guarantee. */
 import { expect } from 'chai';
 import type { JobNews } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/codec.js';
@@ -13,7 +13,7 @@ import { checkMessageGroups } from './group-check.js';
 import { checkRateLimit } from './rate-check.js';
 import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
 
-/** An entry whose index, cluster time, date and true date are all `ms`. */
+/** Creates a log point whose index and timestamps all equal `ms`. */
 const logPoint = (ms: number): LogPoint => ({ index: ms, time: ms, wallTime: ms, createdAt: ms });
 const command = (ms: number, operation: CompletedCommand['operation'], argument: unknown, result: unknown) =>
   ({ operation, name: 'q', argument, result, at: logPoint(ms) }) as CompletedCommand;
@@ -132,7 +132,7 @@ describe('schedule checker', () => {
 describe('batched enqueue checker', () => {
   const calls = (...outcomes: EnqueueCall['outcome'][]) =>
     outcomes.map((outcome, body) => ({ client: 'a', body, outcome }));
-  /** The bodies get the ids 1, 2 and so on. */
+  /** Lists the stored messages, assigning the IDs 1, 2 and so on to `bodies`. */
   const stored = (...bodies: number[]) => bodies.map((body, i) => [body, i + 1] as const);
 
   it('accepts rejected calls and calls with an unknown outcome among correctly ordered calls', () => {

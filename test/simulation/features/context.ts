@@ -1,4 +1,4 @@
-/** What the feature workloads share: checked calls, simulated pauses, and the committed log. */
+/** Services that the feature workloads share: checked calls, simulated sleeps, and access to the committed log. */
 import type { MachineLimits } from '../../../node/services/machines.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { routeQueue } from '../../../protocol/groups.js';
@@ -10,7 +10,6 @@ import { type CompletedCommand, type ReplayVisitor, replayCommands } from './ans
 /** Timeout of a call that must outlast every fault, ms. */
 export const LONG_TIMEOUT_MS = 400_000;
 
-/** The outcome of a call. */
 export interface FeatureCallOutcome<T> {
   /** 'ok', or the error code. */
   readonly code: string;
@@ -21,11 +20,11 @@ export interface FeatureCallOutcome<T> {
 
 /** The limits of a call. */
 export interface FeatureCallLimits {
-  /** Default: random. */
+  /** The call's timeout, in ms. Default: random. */
   readonly timeout_ms?: number | undefined;
   /** How long the call can take beyond its timeout, ms. Default: 0. */
   readonly wait_ms?: number;
-  /** Error codes that are allowed in addition to those that any fault can cause. */
+  /** Error codes that the call may return, in addition to those that any fault can cause. */
   readonly allowed?: readonly string[];
 }
 
@@ -70,23 +69,26 @@ export class FeatureContext {
     return { code, isRejected, value };
   }
 
-  /** With `client`, the pause lasts as long as that client's process is stalled, and never ends if it is killed. */
+  /**
+   * Sleeps in simulated time. With `client`, the sleep is extended while that client is stalled, and never ends if it
+   * is killed.
+   */
   sleep(ms: number, client?: Cluster): Promise<void> {
     const process = client === undefined ? this.cluster.testProcess : this.cluster.processOf(client.clientId);
     return new Promise((resolve) => process.after(ms, resolve));
   }
 
-  /** The shard of a queue or key. */
+  /** Returns the shard that stores a queue or key. */
   groupOf(name: string): string {
     return routeQueue(name, this.cluster.groups.length - 1).group;
   }
 
-  /** The successful commands in the committed log of a Raft group. */
+  /** Returns the successful commands in the committed log of a Raft group. */
   completedCommands(group: string, visit?: ReplayVisitor): CompletedCommand[] {
     return replayCommands(group, this.cluster.raftChecker.entries(group), this.#limits, visit);
   }
 
-  /** Reports how often a guarantee was put to the test, so that a test can tell whether seeds reach it. */
+  /** Counts how often a guarantee was exercised, so that a test can verify that the seeds cover it. */
   recordCoverage(description: string, count = 1): void {
     if (count > 0) this.cluster.count(`checked: ${description}`, count);
   }

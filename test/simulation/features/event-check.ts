@@ -1,4 +1,7 @@
-/** Checks job events and results against the log. The workload makes every progress value, result and reason unique. */
+/**
+ * Checks job events and results against the Raft log. The workload makes every progress value, result and reason
+ * unique.
+ */
 
 import type { JobNews, JobReport } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/codec.js';
@@ -8,7 +11,7 @@ import type { CompletedCommand, LogPoint } from './answers.js';
 import { extractCompletions } from './group-check.js';
 import type { AffectedJobs } from './removal-check.js';
 
-/** What one listener received. */
+/** The job events that one listener received. */
 export interface EventSubscription {
   readonly client: string;
   /** The commit index when `listen` resolved. Every later event must be received or reported as missed. */
@@ -16,12 +19,12 @@ export interface EventSubscription {
   readonly events: readonly JobNews[];
 }
 
-/** A successful call of `result`. */
+/** A successful call of `queue.result()`. */
 export interface ResultLookup {
   readonly id: number;
   /** The commit index when the call began. */
   readonly from: number;
-  /** The true date when the call ended, ms since 1970. */
+  /** The true wall-clock time when the call completed, in ms since 1970. */
   readonly wallTime: number;
   readonly report: JobReport | undefined;
 }
@@ -30,22 +33,23 @@ interface LoggedEvent {
   readonly key: string;
   readonly at: LogPoint;
   /**
-   * True for a failure: if the visibility timeout had already passed, the command succeeds but records no event. Also
-   * true for all jobs of a range event but the first, because a missed event counts once.
+   * True if a listener may skip the event silently. This applies to a failure, because the command succeeds without an
+   * event if the visibility timeout has passed. It also applies to all but the first job of a range event, because a
+   * missed range counts once.
    */
   readonly isOptional: boolean;
 }
 
-/** The events of one queue, as its successful commands imply them. */
+/** The expected job events of one queue, derived from its successful commands. */
 export class ExpectedJobEvents {
   readonly #queue: string;
   readonly #events: LoggedEvent[] = [];
-  /** Only failures and redrives can repeat: they have no value that the workload chooses. */
+  /** Positions in `#events`, by event key. Only failures and redrives can repeat, because they have no unique value. */
   readonly #positions = new Map<string, number[]>();
   /** The last event of each job that has left the queue. `delivery` is 0 unless the job was completed. */
   readonly #completed = new Map<number, LoggedEvent & { readonly delivery: number }>();
   readonly #deliveries = new Map<number, number>();
-  /** By the key of a death: the log index of the redrive that followed it. */
+  /** Maps the key of a `dead` event to the log index of the redrive that followed it. */
   readonly #redriven = new Map<string, number>();
 
   constructor(queue: string, commands: readonly CompletedCommand[], affected: AffectedJobs = new Map()) {
@@ -98,12 +102,15 @@ export class ExpectedJobEvents {
       const skipped = this.#events.slice(next, position).filter(({ at, isOptional }) => at.index > from && !isOptional);
       if (skipped.length > missed)
         throw violation(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
-      // A repeated key may have matched too early a position, so the rest of the gap can still lie ahead.
+      // A repeated key may have matched too early a position, so some of the missed events can still lie ahead.
       [next, missed] = [position + 1, positions.length > 1 ? missed - skipped.length : 0];
     }
   }
 
-  /** Checks that `result` returned a logged event, and the completion while that is retained. @throws BrokenPromise */
+  /**
+   * Checks that a result lookup returned a logged event, and returned the completion during its retention period.
+   *  @throws BrokenPromise
+   */
   checkLookup({ id, from, wallTime, report }: ResultLookup, keep_ms: number): void {
     const key = report && keyOfReport(report);
     const violation = (problem: string) =>
@@ -119,7 +126,10 @@ export class ExpectedJobEvents {
       throw violation(`has the result "${key}", expected "${completed.key}"`);
   }
 
-  /** Checks that a delivery that completed its job recorded what its handler returned. @throws BrokenPromise */
+  /**
+   * If this delivery completed its job, checks that the logged result is the handler's return value.
+   *  @throws BrokenPromise
+   */
   checkHandler(id: number, delivery: number, returned: string): void {
     const completed = this.#completed.get(id);
     if (completed?.delivery === delivery && completed.key !== keyOf(id, 'completed', returned))
@@ -145,7 +155,7 @@ function keyOfReport(report: JobReport): string {
   return keyOf(report.id, report.kind, 'value' in report ? report.value : '');
 }
 
-/** True for the kinds of events that the cluster also records without a command. */
+/** Returns true for the event kinds that the cluster can also record without a command. */
 function canOccurWithoutCommand(report: JobReport | undefined): boolean {
   return report?.kind === 'failed' || report?.kind === 'released';
 }

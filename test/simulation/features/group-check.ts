@@ -4,18 +4,19 @@ import { InvariantViolation } from '../promise.js';
 import type { CompletedCommand } from './answers.js';
 
 /**
- * `answers`: those of one queue, in which a job dies only by `reject`. `affected`: the jobs of each removal, purge and
- * redrive; the order of redriven jobs is not checked. Returns the number of deliveries that had later jobs of their
- * group waiting. @throws BrokenPromise
+ * Checks the delivery order within message groups. `commands` are those of one queue, in which only `reject`
+ * dead-letters a job. `affected` lists the jobs of each removal, purge and redrive; the order of redriven jobs is not
+ * checked. Returns the number of deliveries that had later jobs of their message group waiting.
+ *  @throws BrokenPromise
  */
 export function checkMessageGroups(
   commands: readonly CompletedCommand[],
   affected: ReadonlyMap<CompletedCommand, readonly number[]> = new Map(),
 ): number {
-  /** The ids of unfinished jobs in order, by message group and by job. */
+  /** The IDs of each message group's unfinished jobs, in order. `byJob` indexes the same sets by job ID. */
   const byGroup = new Map<string, Set<number>>();
   const byJob = new Map<number, Set<number>>();
-  /** The log index at which a job was removed or purged while it was next in its group. */
+  /** The log index at which a job was removed or purged while it was next in its message group. */
   const removedAt = new Map<number, number>();
   let contended = 0;
   for (const command of commands) {
@@ -60,7 +61,7 @@ export interface JobCompletion {
   readonly value: Buffer | null;
 }
 
-/** The acknowledgements that a command got accepted, including those of jobs that were already completed. */
+/** Returns the acks of a command that were accepted, including acks of jobs that were already completed. */
 export function extractCompletions({ operation, argument, result }: CompletedCommand): JobCompletion[] {
   const isAccepted = (ackStatus: number | undefined) => ackStatus === ACK_STATUS.done || ackStatus === ACK_STATUS.late;
   if (operation === 'queue.finish') {

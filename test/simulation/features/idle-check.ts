@@ -1,6 +1,7 @@
 /**
- * Checks that an idle cluster does what is due. Each kind of timer is tested alone, because the entry for one would also
- * fire the others. The only client is paused meanwhile, and the check reads the leader's state machine directly.
+ * Checks that timers fire in an idle cluster. Each kind of timer is tested alone, because the log entry for one would
+ * also fire the others. The only client is paused during the test, and the check reads the leader's state machine
+ * directly.
  */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
@@ -12,26 +13,29 @@ import { InvariantViolation } from '../promise.js';
 import { leaderOf } from '../words.js';
 
 const CLIENT = 'idler';
-/** The client's session outlasts all checks without a keepalive, ms. */
+/** Session TTL of the paused client, in ms. Long enough to outlast all checks without a keepalive. */
 const TTL_MS = 300_000;
-/** The delay, TTL or period of a timer, ms. */
+/** The delay, TTL or period of the timers under test, in ms. */
 const TIMER_MS = 3000;
-/** Allows for slow disks, and for dates that run a fifth slower until the clocks have caught up, ms. */
+/**
+ * Maximum lateness of a timer, in ms. Allows for slow disks, and for wall-clock time that runs 20 % slow until the
+ * clocks catch up.
+ */
 const LATE_MS_MAX = 2500;
 const POLL_INTERVAL_MS = 100;
 
-/** A kind of timer. */
+/** Describes how to start and observe one kind of timer. */
 interface TimerProbe {
-  /** Also the name of its queue or key. */
+  /** Describes the timer. Also used as the name of its queue or key. */
   readonly label: string;
   /** When each firing is due after `arm`, ms. */
   readonly due_ms: readonly number[];
   /** How much earlier than `due_ms` a firing can be due, ms. Default: 0. */
   readonly slack_ms?: number;
-  /** True if it cannot fire while the clocks disagree. */
+  /** True if the timer cannot fire while the nodes' wall clocks disagree. */
   readonly needsWallTime?: true;
   arm(client: Cluster, name: string): Promise<unknown>;
-  /** The number of firings so far. `armed`: the value of `arm`. */
+  /** Returns how often the timer has fired. `armed` is the value that `arm` resolved to. */
   countFirings(read: StateReader, armed: unknown): number;
   disarm?(client: Cluster, name: string): Promise<unknown>;
 }
@@ -81,7 +85,7 @@ const PROBES: readonly TimerProbe[] = [
     disarm: unschedule,
   },
   {
-    // Enough runs that a schedule that loses every other run is late.
+    // Enough runs that losing every other run exceeds the allowed lateness.
     label: 'cron schedule',
     due_ms: [1000, 2000, 3000, 4000, 5000, 6000, 7000],
     slack_ms: 1000,
@@ -98,14 +102,17 @@ const PROBES: readonly TimerProbe[] = [
       await queue.settings({ rate: 1 });
       await queue.produceMany([1, 2, 3, 4]);
       for (let i = 0; i < 4; i++) queue.consume({ wait_ms: 30_000 }).catch(() => {});
-      // The commands of a client run in order, so the consumers are waiting once this one has returned.
+      // A client's commands run in order, so the consumers are waiting once this command has returned.
       await queue.resume();
     },
     countFirings: (read) => 4 - countReady(read),
   },
 ];
 
-/** The cluster must be healthy, and have no other client that is running. @throws BrokenPromise */
+/**
+ * Runs all timer probes. The cluster must be healthy and have no other running client.
+ *  @throws BrokenPromise
+ */
 export async function checkIdleTimers(cluster: SimulatedCluster): Promise<void> {
   const client = await cluster.result(cluster.client(CLIENT, { ttl_ms: TTL_MS, timeout_ms: 30_000 }));
   for (const probe of PROBES) {

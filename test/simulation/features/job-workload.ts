@@ -1,4 +1,7 @@
-/** Producers, workers and listeners on queues that combine rate limits, message groups, job events and results. */
+/**
+ * Workload of producers, workers and listeners on queues that combine rate limits, message groups, job events and
+ * results.
+ */
 import type { Cluster, JobNews, Message, Task } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { MESSAGE_STATES } from '../../../protocol/services/queues.js';
@@ -11,10 +14,10 @@ import { checkMessageGroups } from './group-check.js';
 import { checkRateLimit } from './rate-check.js';
 import { RemovalChecker } from './removal-check.js';
 
-/** Errors for a receipt whose job was redelivered or completed meanwhile. */
+/** Allows the errors for a receipt whose job has since been redelivered or completed. */
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
 const RATES = [2, 5, 12, 40] as const;
-/** How long a worker or a listener can run, ms. */
+/** Maximum lifetime of a worker, in ms. */
 const WORKER_MS_MAX = 8000;
 const HANDLER_LIMIT_MS = 2000;
 const LISTENER_MS_MAX = 60_000;
@@ -25,14 +28,14 @@ class QueueObservations {
   readonly name: string;
   readonly keep_ms: number;
   readonly subscriptions: EventSubscription[] = [];
-  /** The events so far of each client that is listening now. */
+  /** The events received so far by each client that is currently listening. */
   readonly listeners = new Map<Cluster, JobNews[]>();
   readonly workers = new Set<Cluster>();
   readonly lookups: ResultLookup[] = [];
   readonly handlerResults: (readonly [id: number, delivery: number, value: string])[] = [];
-  /** See `WorkEnds`. */
+  /** The commit index at which work on each delivery ended, keyed by "id.delivery". */
   readonly workEnds = new Map<string, number>();
-  /** The job that was delivered last. */
+  /** The ID of the most recently delivered job. */
   lastId = 1;
 
   constructor(name: string, keep_ms: number) {
@@ -58,7 +61,7 @@ export class JobFeatureWorkload implements ClientWorkload {
   }
 
   async prepare(client: Cluster): Promise<void> {
-    // Without `max_deliver`, a job dies only by a command, which the checks can see in the log.
+    // With `max_deliver` disabled, only a command dead-letters a job, and the checks can see commands in the log.
     for (const { name, keep_ms } of this.#queues) await client.queue(name).settings({ keep_ms, max_deliver: 0 });
     await client.queue(this.#queues[0].name).settings({ rate: this.#context.dice.pick(RATES) });
   }
@@ -90,7 +93,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     for (const { listeners } of this.#queues) listeners.delete(client);
   }
 
-  /** No message group may be stuck, and every remaining listener must catch up. */
+  /** Drains the queues. Fails if a message group is stuck or a remaining listener does not catch up. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     this.#isDraining = true;
     const { time } = this.#context.cluster;
@@ -173,7 +176,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     );
   }
 
-  /** Works on a job for a while, and records until which log index that lasted. */
+  /** Simulates work on a job, and records the commit index at which the work ended. */
   async #simulateWork(
     client: Cluster,
     { name, workEnds }: QueueObservations,
@@ -235,7 +238,8 @@ export class JobFeatureWorkload implements ClientWorkload {
       const startedAt = process.now();
       if (dice.happens(0.5)) await task.progress(this.#nextUniqueValue());
       await this.#simulateWork(client, queue, task);
-      // A worker gives up on a handler at its limit, which can pass during an election while cluster time stands still.
+      // A worker abandons a handler at `limit_ms`, which can pass during an election while cluster time does not
+      // advance.
       if (process.now() - startedAt >= HANDLER_LIMIT_MS) queue.workEnds.delete(`${task.id}.${task.deliveries}`);
       const value = this.#nextUniqueValue();
       if (dice.happens(0.1)) throw new Error(value);

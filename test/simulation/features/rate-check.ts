@@ -1,6 +1,7 @@
 /**
  * Checks the rate limit of a queue. No second of cluster time contains more than `rate` deliveries, and deliveries are
- * spread evenly: `t` ms contain at most `rate * (t + 100) / 1000 + 1`. Before the switch only the latter holds.
+ * spread evenly: `t` ms contain at most `rate * (t + 100) / 1000 + 1`. Under rules before `RULES_V4`, only the second
+ * bound holds.
  */
 import { RULES_V4 } from '../../../node/services/rules.js';
 import { InvariantViolation } from '../promise.js';
@@ -11,7 +12,10 @@ const BURST_MS = 100;
 /** Allows for floating-point error, ms. */
 const ROUNDING_MS = 1e-6;
 
-/** `answers`: those of one queue. Returns the number of deliveries that were at the limit. @throws BrokenPromise */
+/**
+ * Checks the commands of one queue. Returns the number of deliveries that were at the rate limit.
+ *  @throws BrokenPromise
+ */
 export function checkRateLimit(commands: readonly CompletedCommand[]): number {
   let rate = 0;
   let changedAt = 0;

@@ -1,4 +1,6 @@
-/** Checks purges and redrives, and that the handler of a removed job does not overlap the next job of its group. */
+/**
+ * Checks purges and redrives, and that the handler of a removed job does not overlap the next job of its message group.
+ */
 import type { GroupMachine } from '../../../node/services/group-machine.js';
 import { decode, encode } from '../../../protocol/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../protocol/operations.js';
@@ -6,13 +8,16 @@ import { InvariantViolation } from '../promise.js';
 import type { CompletedCommand, LogPoint, ReplayVisitor } from './answers.js';
 import { extractCompletions } from './group-check.js';
 
-/** By command: the jobs that it removed, purged or redrove, ascending. */
+/** Maps a command to the IDs of the jobs that it removed, purged or redrove, in ascending order. */
 export type AffectedJobs = ReadonlyMap<CompletedCommand, readonly number[]>;
 
-/** By "id.delivery", for deliveries that a client worked on: the commit index when that work ended. */
+/** The commit index at which a client finished working on each delivery, keyed by "id.delivery". */
 export type WorkEndIndexes = ReadonlyMap<string, number>;
 
-/** How long after a delivery an overlap counts, ms. It is below the workers' `limit_ms`, which also ends a delivery. */
+/**
+ * How long after a delivery an overlap is a violation, in ms. Less than the workers' `limit_ms`, which also ends a
+ * delivery.
+ */
 const OVERLAP_WINDOW_MS = 1500;
 
 interface TrackedDelivery {
@@ -23,18 +28,18 @@ interface TrackedDelivery {
   readonly until: number;
 }
 
-/** Follows the replay of one queue in which jobs neither expire nor die except by `reject`. */
+/** Checks removals during the replay of one queue, whose jobs never expire and are dead-lettered only by `reject`. */
 export class RemovalChecker {
   readonly affected = new Map<CompletedCommand, readonly number[]>();
-  /** Removals of jobs whose handlers were running. */
+  /** The number of jobs that were removed while their handlers were running. */
   removedWhileRunning = 0;
   readonly #queue: string;
   readonly #workEnds: WorkEndIndexes;
-  /** The message group of each job in the queue, or ''. */
+  /** The message group of each job in the queue, or '' if the job has none. */
   readonly #groups = new Map<number, string>();
   readonly #dead = new Set<number>();
   readonly #deliveries = new Map<number, TrackedDelivery>();
-  /** By message group: the last delivery of a job that was removed while in flight. */
+  /** For each message group, the last delivery of a job that was removed while in flight. */
   readonly #removed = new Map<string, TrackedDelivery>();
 
   constructor(queue: string, workEnds: WorkEndIndexes) {
@@ -42,7 +47,10 @@ export class RemovalChecker {
     this.#workEnds = workEnds;
   }
 
-  /** @throws BrokenPromise */
+  /**
+   * Replay callback that checks the commands of this queue.
+   *  @throws BrokenPromise
+   */
   readonly visit: ReplayVisitor = (_, commands, machine) => {
     for (const command of commands) if (command.name === this.#queue) this.#checkCommand(command, machine);
   };

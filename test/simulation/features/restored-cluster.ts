@@ -1,4 +1,4 @@
-/** A simulated cluster of one node that begins with a backup, as after `concord-node --from`. */
+/** A simulated single-node cluster that starts from a backup, like `concord-node --from`. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -24,7 +24,9 @@ export class RestoredCluster extends SimulatedCluster {
     return cluster;
   }
 
-  /** The Raft checks follow a log from its first entry, but a restored log begins at an index above 2^40. */
+  /**
+   * Skips the Raft checks, because they follow a log from its first entry and a restored log starts above index 2^40.
+   */
   protected override check(): void {
     if (this.failure !== null) throw this.failure;
     this.time.activeProcesses.length = 0;
@@ -40,7 +42,7 @@ export class RestoredCluster extends SimulatedCluster {
     };
     const restored = restoreBackup(machine.createEnvironment(process, this.network, this.random), options);
     restored.then(markSettled, markSettled);
-    // Simulated time must stand still while the real file is read. Otherwise the seed would not be reproducible.
+    // Simulated time must not advance while the real file is read, or the seed would not be reproducible.
     while (!isSettled) {
       await new Promise(setImmediate);
       if (this.time.nextDue < Number.POSITIVE_INFINITY) this.time.step(this.time.nextDue);

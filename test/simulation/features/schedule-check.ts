@@ -3,14 +3,19 @@ import { EARLY_MS_MAX } from '../date-watch.js';
 import { InvariantViolation } from '../promise.js';
 import type { LogPoint } from './answers.js';
 
-/** A run that is later than this counts as missed, ms. */
+/** A scheduled run that is later than this counts as missed, in ms. */
 export const MISSED_MS = 60_000;
-/** After the rules switch, runs that are at most this late are each produced, ms. Intervals below a second are exempt. */
+/**
+ * Under the new rules version, every run up to this late is still produced, in ms. Intervals below a second are exempt.
+ */
 export const CATCH_UP_MS = 5000;
 
 /** When a schedule is due. */
 export interface ScheduleTiming {
-  /** True: at the multiples of `period_ms` since 1970. False: every `period_ms` from its creation. */
+  /**
+   * If true, runs are due at multiples of `period_ms` since 1970. If false, every `period_ms` from the schedule's
+   * creation.
+   */
   readonly isCron: boolean;
   readonly period_ms: number;
   readonly skipsMissed: boolean;
@@ -21,18 +26,18 @@ export class ScheduleChecker {
   readonly #name: string;
   readonly #lag_ms: number;
   #timing: ScheduleTiming | undefined;
-  /** Of an interval: when the next run is due, in the Raft group's dates, ms. */
+  /** For an interval schedule, when the next run is due, in ms of the Raft group's wall-clock time. */
   #due = 0;
-  /** The true date before which the next run cannot be due, ms since 1970. */
+  /** The true wall-clock time before which the next run cannot be due, in ms since 1970. */
   #earliest = 0;
 
-  /** `lag_ms`: how far the leader's idea of the date can be behind the true date. */
+  /** `lag_ms` is how far the leader's wall-clock time can lag behind the true time. */
   constructor(name: string, lag_ms: number) {
     this.#name = name;
     this.#lag_ms = lag_ms;
   }
 
-  /** The entry at `at` creates or changes the schedule, or removes it if `timing` is undefined. */
+  /** Records that the log entry creates or changes the schedule, or removes it if `timing` is undefined. */
   set(timing: ScheduleTiming | undefined, { wallTime, createdAt = Number.NEGATIVE_INFINITY }: LogPoint): void {
     const previous = this.#timing;
     this.#timing = timing;
@@ -43,7 +48,10 @@ export class ScheduleChecker {
       : createdAt + timing.period_ms;
   }
 
-  /** The entry at `at` has produced `runs` jobs. Call this before `set` for the same entry. @throws BrokenPromise */
+  /**
+   * Checks that the log entry `at` was right to produce `runs` jobs. Call this before `set` for the same entry.
+   *  @throws BrokenPromise
+   */
   checkEntry(runs: number, at: LogPoint, hasNewRules = false): void {
     const timing = this.#timing;
     const { index, createdAt } = at;
@@ -64,7 +72,7 @@ export class ScheduleChecker {
       throw violation(`ran ${(this.#earliest - createdAt).toFixed(0)} ms early, or twice`);
     this.runs[isCron ? 'cron' : 'interval'] += runs;
     if (isCron) {
-      // CronRuns checks the exact sequence of runs after the switch.
+      // Under the new rules version, `CronRunChecker` checks the exact sequence of runs.
       const lag_ms = this.#lag_ms + (hasNewRules ? CATCH_UP_MS : 0);
       const planned = Math.max(this.#earliest, (createdAt ?? Number.NEGATIVE_INFINITY) - lag_ms);
       this.#earliest = nextMultiple(planned, period_ms);
@@ -76,7 +84,7 @@ export class ScheduleChecker {
   }
 }
 
-/** The first multiple of `period` that is greater than `time`. */
+/** Returns the first multiple of `period` that is greater than `time`. */
 function nextMultiple(time: number, period: number): number {
   return (Math.floor(time / period) + 1) * period;
 }

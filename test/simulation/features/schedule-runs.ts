@@ -1,38 +1,41 @@
 /**
- * Checks the cron schedules of one queue against the logged wall clock, entry by entry: no run is lost, repeated or
- * early, also if the clocks jump. Each expression must be a step of seconds that divides a minute.
+ * Checks the cron schedules of one queue against the logged wall-clock time, entry by entry: no run is lost, repeated
+ * or early, even if the clocks jump. Each cron expression must be a step in seconds that divides a minute.
  */
 import type { GroupMachine } from '../../../node/services/group-machine.js';
 import { QueueService } from '../../../node/services/queues/queues.js';
 import { InvariantViolation } from '../promise.js';
 import { CATCH_UP_MS, MISSED_MS } from './schedule-check.js';
 
-/** If the clocks are set back by at most this much, no run is repeated, ms. */
+/** The largest backward clock correction that must not repeat a run, in ms. */
 const SMALL_CORRECTION_MS = 60_000;
 
 interface TrackedSchedule {
   readonly createdAt: number;
   readonly period_ms: number;
   skipsMissed: boolean;
-  /** The planned run, ms since 1970; 0 if there is none. */
+  /** The time of the next planned run, in ms since 1970. 0 if no run is planned. */
   nextRunAt: number;
-  /** The wall time up to which all runs are accounted for; 0 if that is unknown. */
+  /** The wall-clock time up to which all runs are accounted for. 0 if unknown. */
   coveredUntil: number;
 }
 
 export class CronRunChecker {
-  /** The runs that produced a job. */
+  /** The number of runs that produced a job. */
   runs = 0;
   readonly #queue: string;
   #schedules = new Map<string, TrackedSchedule>();
-  /** False while a schedule is not due by the wall clock, so that the number of jobs cannot be predicted. */
+  /** False while any schedule is not timed by the wall clock, because the number of jobs is then unpredictable. */
   #isPredictable = true;
 
   constructor(queue: string) {
     this.#queue = queue;
   }
 
-  /** `machine` has applied an entry that added `jobs` jobs to the queue. @throws BrokenPromise */
+  /**
+   * Checks a log entry that `machine` has just applied and that added `jobs` jobs to the queue.
+   *  @throws BrokenPromise
+   */
   checkEntry(jobs: number, index: number, machine: GroupMachine): void {
     const wall = machine.timeline.wallAt(machine.time);
     const violation = (problem: string) =>

@@ -1,4 +1,6 @@
-/** Clients that use everything that depends on dates: interval and cron schedules, delayed jobs and expiring keys. */
+/**
+ * Workload for features that depend on wall-clock time: interval and cron schedules, delayed jobs and expiring keys.
+ */
 import { RULES_V4 } from '../../../node/services/rules.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
@@ -13,7 +15,7 @@ import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
 import { CronRunChecker } from './schedule-runs.js';
 
-/** Each has one schedule and no consumer, so that its size counts the runs. */
+/** Queues with one schedule each and no consumer, so that a queue's size is its number of runs. */
 const SCHEDULED_QUEUES = ['hourglass', 'calendar', 'pulse'] as const;
 /** A queue with many cron schedules, most of which are due together. */
 const CROWDED_QUEUE = 'crowded';
@@ -31,16 +33,16 @@ export class ScheduleWorkload implements ClientWorkload {
   readonly concurrency_max = 16;
   readonly #context: FeatureContext;
   readonly #lag_ms: number;
-  /** What clients last asked for on each queue. */
+  /** The schedule timing that a client most recently requested for each queue. */
   readonly #timings = new Map<string, ScheduleTiming>();
-  /** Acknowledged keys, with the true date before which each must not expire. */
+  /** Acknowledged keys, each with the true wall-clock time before which it must not expire. */
   readonly #keys: (readonly [key: string, expires: number])[] = [];
   #keyCount = 0;
 
   constructor(context: FeatureContext, { astray }: SeedConfig) {
     this.#context = context;
     this.calls = context.calls;
-    // While one clock is unknown and another is slow, the leader uses the slow one.
+    // If one node's clock is unknown and another is slow, the leader uses the slow clock.
     this.#lag_ms = EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
   }
 
@@ -64,7 +66,7 @@ export class ScheduleWorkload implements ClientWorkload {
     if (roll < 0.002)
       return context.call(client, `unschedule ${queue}`, (options) => client.queue(queue).unschedule('s', options));
     if (roll < 0.008) return this.#schedule(client, queue, this.#drawTiming(dice.happens(0.5)));
-    // A program declares its schedules at every start, which must not move them.
+    // Applications declare their schedules at every start, and redeclaring must not shift the runs.
     if (roll < 0.1) return this.#schedule(client, queue, this.#timings.get(queue) ?? this.#drawTiming(true));
     if (roll < 0.2)
       return context.call(client, `schedules of ${queue}`, (options) =>
@@ -84,7 +86,7 @@ export class ScheduleWorkload implements ClientWorkload {
     return this.#produce(client, timeout_ms);
   }
 
-  /** Every schedule that has lived through the faults must still have a next run. */
+  /** Checks that every schedule that exists after the faults still produces a run, then removes the schedules. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const context = this.#context;
     const { time } = context.cluster;

@@ -1,9 +1,9 @@
-/** A few seeds of each feature workload. Together they must put every guarantee of the workload to the test. */
+/** Runs a few seeds of each feature workload. Together, they must exercise every guarantee of that workload. */
 import { expect } from 'chai';
 import { generateSeedConfig, runSeed } from '../scenario.js';
 import { FEATURE_NAMES, type FeatureName } from '../swarm.js';
 
-/** Time limit for the seeds of a workload on a busy machine, ms. */
+/** Timeout for the seeds of one workload on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 300_000;
 
 const IDLE_CHECKS = [
@@ -16,7 +16,7 @@ const IDLE_CHECKS = [
   'rate-limited waiter',
 ].map((timer) => `${timer} in an idle cluster`);
 
-/** Seeds that draw the workload themselves, on 3 nodes, and take little time. */
+/** Fast three-node seeds that select each workload, and the checks that they must exercise. */
 const SEEDS: Readonly<Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>> =
   {
     jobs: {
@@ -50,7 +50,7 @@ describe('feature workloads under faults', function () {
   this.timeout(TEST_TIMEOUT_MS);
   const { stackTraceLimit } = Error;
   before(() => {
-    // Errors are ordinary responses here, and there are thousands.
+    // Skip stack traces, because thousands of errors are ordinary responses here.
     Error.stackTraceLimit = 0;
   });
   after(() => {

@@ -1,4 +1,7 @@
-/** Clients that log in as users, while an operator changes their permissions, removes them and creates them again. */
+/**
+ * Workload in which clients log in as users while an operator changes their permissions, removes them and recreates
+ * them.
+ */
 import type { Node } from '../../../node/node.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/codec.js';
@@ -20,15 +23,17 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
   { kind: 'queue', names: 'jobs' },
   { kind: 'key', names: 'conf' },
 ];
-/** Users wait at this queue. Only the operator sends to it, after each change, so that it is mostly empty. */
+/**
+ * The queue on which users block. It is mostly empty, because only the operator sends to it, once after each change.
+ */
 const INBOX: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
-/** The probability that an action waits at INBOX. */
+/** Probability that an action is a blocking dequeue on `INBOX`. */
 const WAIT_PROBABILITY = 0.05;
 const WAIT_MS = 3000;
-/** The probability that an action is a change by the operator. */
+/** Probability that an action is a permission change by the operator. */
 const CHANGE_PROBABILITY = 0.03;
 
-/** For each node, the highest index of `c` that it has ever applied. */
+/** For each node, the highest log index of the coordination group that the node has ever applied. */
 type AppliedIndexes = ReadonlyMap<string, number>;
 
 export class UserWorkload implements ClientWorkload {
@@ -43,7 +48,7 @@ export class UserWorkload implements ClientWorkload {
   readonly #progress = new Map<string, number>();
   /** For each node, the simulated time at which it last ran. */
   readonly #lastRunAt = new Map<string, number>();
-  /** For each message in INBOX, the time and the progress of the nodes before it was sent. */
+  /** For each message in `INBOX`, the time and the nodes' applied indexes just before it was sent. */
   readonly #sentMessages = new Map<unknown, readonly [startedAt: number, progress: AppliedIndexes]>();
   /** Users whose removal was ever requested. */
   readonly #removedUsers = new Set<string>();
@@ -194,7 +199,7 @@ export class UserWorkload implements ClientWorkload {
     if (code === 'LOGIN_FAILED') this.kill(client);
   }
 
-  /** The index of `c` that every node that has run since `began` had applied by then. */
+  /** Returns the lowest index in `progress` among the nodes that have run since `startedAt`. */
   #minAppliedIndex(startedAt: number, progress: AppliedIndexes): number {
     const active = [...this.#lastRunAt].filter(([, at]) => at >= startedAt);
     return Math.min(...active.map(([id]) => progress.get(id) ?? 0));

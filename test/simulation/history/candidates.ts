@@ -1,19 +1,25 @@
-/** Operations that are not in the order yet, and which of them may come next. */
+/** Pools of operations that the search has not linearized yet, which yield the candidates for the next position. */
 import { groupByKey, type HistoryOperation, type OkOperation } from './history.js';
 
-/** An operation, and its number in the pool. */
+/** An operation and its index in a candidate pool. */
 export interface PoolEntry<Op> {
   readonly operation: Op;
   readonly index: number;
 }
 
-/** Operations to choose from. The one that was taken last has to be put back first. */
+/** Operations that the search can choose from. Taken operations must be put back in reverse order. */
 export interface CandidatePool<Op> {
-  /** The first operation behind `after` (undefined: of all) that was called before the moment `before`. */
+  /**
+   * Returns the first operation after `after` (or the first of all) that was called before the history position
+   * `before`.
+   */
   next(after: PoolEntry<Op> | undefined, before: number): PoolEntry<Op> | undefined;
   take(entry: PoolEntry<Op>): void;
   putBack(entry: PoolEntry<Op>): void;
-  /** The set of taken operations as text. Equal only for equal sets, and never the beginning of another one's text. */
+  /**
+   * Encodes the set of taken operations as a string. Different sets have different keys, and no key is a prefix of
+   * another.
+   */
   takenKey(): string;
 }
 
@@ -21,7 +27,7 @@ class ListNode<Op> {
   readonly entry: PoolEntry<Op> | undefined;
   previous: ListNode<Op> = this;
   next: ListNode<Op> = this;
-  /** The earliest call of this group and of all behind it. */
+  /** The earliest call position among this node's operation and all later ones in the list. */
   earliestCall = Number.POSITIVE_INFINITY;
 
   constructor(entry?: PoolEntry<Op>) {
@@ -30,19 +36,19 @@ class ListNode<Op> {
 }
 
 /**
- * Answered operations by the time of their return, in a doubly linked list: operations are lifted out, and put back where they were. Lowe keeps a link for
- * every call and every return. In this order one link for each operation is enough, because the first return limits the calls of all operations that may come
- * next.
+ * Completed operations in order of return, in a doubly linked list from which the search removes and restores them.
+ * Lowe's algorithm has a node for every call and every return. In this order one node per operation is enough, because
+ * the first return bounds the calls of all operations that can come next.
  */
 export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
-  /** Links to the first and the last. */
+  /** Sentinel node that links to the first and the last operation. */
   readonly #head = new ListNode<OkOperation<I, O>>();
   readonly #nodes: ListNode<OkOperation<I, O>>[];
-  /** Bit i % 16 of word i / 16 is set when operation i is taken. */
+  /** Bit set of taken operations: operation i is bit i % 16 of word i / 16. */
   readonly #takenBits: Uint16Array;
-  /** Words before it are full. */
+  /** All words of the bit set below this index are full. */
   #low = 0;
-  /** Words from it on are empty. */
+  /** All words of the bit set from this index on are empty. */
   #high = 0;
 
   constructor(operations: readonly OkOperation<I, O>[]) {
@@ -60,7 +66,7 @@ export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
       node.earliestCall = Math.min(node.entry.operation.called, node.next.earliestCall);
   }
 
-  /** Of the remaining operations, the one that returned first. */
+  /** The remaining operation that returned first. */
   get first(): OkOperation<I, O> | undefined {
     return this.#head.next.entry?.operation;
   }
@@ -95,7 +101,8 @@ export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
     while (this.#high > 0 && this.#wordAt(this.#high - 1) === 0) this.#high--;
   }
 
-  // Only the words that are neither full nor empty, as UTF-16: there are only as many as operations that ran at the same time.
+  // Encode only the words that are neither full nor empty, as UTF-16. Their number is bounded by the concurrent
+  // operations.
   takenKey(): string {
     let text = String.fromCharCode(this.#low, this.#high);
     for (let word = this.#low; word < this.#high; word++) text += String.fromCharCode(this.#wordAt(word));
@@ -114,9 +121,10 @@ export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
 const FULL_WORD = 0xffff;
 
 /**
- * Unknown operations, in groups with the same effect. Within a group they are taken in the order of their calls. That excludes no solution, because no client
- * waits for their return: in any order that takes a later one first, the two can change places, and an order that takes only the later one can take the earlier
- * one instead. So a set of hundreds costs no more than a counter.
+ * Operations with an unknown outcome, grouped by effect. Within a group, the search takes them in call order. This
+ * excludes no solution, because they have no return time: if a linearization takes a later one first, the two can be
+ * swapped, and if it takes only the later one, it can take the earlier one instead. So hundreds of them cost no more
+ * than a counter.
  */
 export class UnknownOutcomePool<I, O> implements CandidatePool<HistoryOperation<I, O>> {
   readonly #groups: { readonly entries: PoolEntry<HistoryOperation<I, O>>[]; taken: number }[] = [];

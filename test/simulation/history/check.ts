@@ -1,34 +1,37 @@
-/** Checks whether a history is linearizable: whether it looks as if each operation had happened at one instant between its call and its return. */
+/**
+ * Checks whether a history is linearizable: each operation appears to take effect at one instant between its call and
+ * its return.
+ */
 import { explainStuck } from './explain.js';
 import { groupByKey, HISTORY_LIMITS, type HistoryOperation } from './history.js';
 import type { SequentialModel } from './model.js';
 import { findLinearization, type SearchLimits } from './search.js';
 
-/** Default limits of a check. */
 const DEFAULT_SEARCH_LIMITS: SearchLimits = { steps_max: 20_000_000, visited_max: 1_000_000 };
 
-/** The result of a check. */
 export interface LinearizabilityResult<Input, Output> {
-  /** `ok`: there is an order. `violation`: there is none. `undecided`: a limit was reached first. */
+  /** `ok` if a linearization exists, `violation` if none does, `undecided` if a search limit was reached first. */
   readonly verdict: 'ok' | 'violation' | 'undecided';
-  /** Steps of the model that were tried, for all objects together. */
+  /** The number of model steps that the search tried, summed over all objects. */
   readonly steps: number;
-  /** The object without an order, or the one that could not be decided; '' when the verdict is `ok`. */
+  /** The object that is not linearizable or could not be decided. Empty if the verdict is `ok`. */
   readonly object: string;
   /**
-   * The longest order that was found for that object; when the verdict is `ok`, the orders of all objects, one after the other. Unknown operations are included
-   * where they took effect.
+   * The longest partial linearization of `object`, or the linearizations of all objects in sequence if the verdict is
+   * `ok`. Includes operations with an unknown outcome where they took effect.
    */
   readonly longest: readonly HistoryOperation<Input, Output>[];
-  /** An explanation for people, in a few lines; '' when the verdict is `ok`. */
+  /** A short human-readable explanation of the verdict. Empty if the verdict is `ok`. */
   readonly explanation: string;
 }
 
 /**
- * Checks a history of any number of objects, each on its own: a history is linearizable if and only if that of each
- * object is (Herlihy & Wing 1990; Horn & Kroening 2015, "Faster linearizability checking via P-compositionality").
- * Refused operations must not have happened. Unknown ones may happen at any time after their call, or never.
- * @throws RangeError when an object has more operations than HISTORY_LIMITS allows, or the model cannot check its like
+ * Checks a history of any number of objects. Each object is checked separately, because a history is linearizable if
+ * and only if each object's history is (Herlihy & Wing 1990; Horn & Kroening 2015, "Faster linearizability checking via
+ * P-compositionality"). Rejected operations must have no effect. Operations with an unknown outcome can take effect at
+ * any time after their call, or never.
+ *  @throws RangeError if an object has more operations than `HISTORY_LIMITS` allows, or the model does not support the
+ *  history
  */
 export function checkLinearizable<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
@@ -52,7 +55,8 @@ export function checkLinearizable<State, Input, Output>(
     : { ...undecided, steps };
 }
 
-// Unknown reads have no effect, so they do not tie parts together.
+// Splits a history into independent partitions. Reads with an unknown outcome have no effect, so they do not link
+// partitions.
 function partitionHistory<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
   history: readonly HistoryOperation<Input, Output>[],

@@ -1,12 +1,15 @@
-/** Explains to people where the search for an order got stuck. */
+/** Formats a human-readable explanation of where the search for a linearization got stuck. */
 import { type HistoryOperation, isOk } from './history.js';
 import type { SequentialModel } from './model.js';
 
-/** Most lines about operations that could be ordered, and about those that could not come next. */
+/** Maximum number of linearized operations that an explanation lists. */
 const ORDERED_LINES_MAX = 6;
 const STUCK_LINES_MAX = 12;
 
-/** The end of the longest order, the state after it, and all operations that could have come next but do not fit. */
+/**
+ * Lists the end of the longest partial linearization, the resulting state, and the candidate operations that do not fit
+ * next.
+ */
 export function explainStuck<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
   operations: readonly HistoryOperation<Input, Output>[],

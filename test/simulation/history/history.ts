@@ -1,46 +1,51 @@
-/** What simulated clients asked and were told, in order: the history that has to be explained. */
+/** Records the calls and results of simulated clients, in order, as input for the linearizability checker. */
 
-/** Limits of a history. */
 export const HISTORY_LIMITS = {
-  /** Most operations of one history. A run has some thousands; the checker counts them in 16 bits. */
+  /** Maximum operations per history, because the checker counts them in 16 bits. A typical run has a few thousand. */
   operations_max: 60_000,
 } as const;
 
-/** A call of a client. */
+/** The invocation of an operation by a client. */
 export interface Invocation<Input> {
   readonly client: string;
-  /** The object of the operation. Objects are independent of each other, and each is checked on its own. */
+  /** The object that the operation accesses. Objects are independent of each other and are checked separately. */
   readonly object: string;
   readonly input: Input;
   /** Simulated time of the call, ms. */
   readonly call: number;
-  /** Place of the call in the strict order of all calls and returns, because two of them may have the same time. */
+  /** Position of the call in the total order of all calls and returns. Needed because timestamps can be equal. */
   readonly called: number;
 }
 
-/** The client was told the result: the operation took effect once, between call and return. */
+/** The client received a result, so the operation took effect once, between its call and its return. */
 export interface OkOutcome<Output> {
   readonly ending: 'ok';
   readonly output: Output;
   /** Simulated time of the return, ms. */
   readonly return: number;
-  /** Place of the return in the strict order. */
+  /** Position of the return in the total order of all calls and returns. */
   readonly returned: number;
-  /** The answer never reached the client. That the operation took effect before `returned` follows from what others were told. */
+  /**
+   * True if the client never received the response, and the result and return position were inferred from other
+   * responses.
+   */
   readonly deduced?: true;
 }
 
-/** The client was told a definite error: the operation never takes effect. */
+/** The client received a definite error, so the operation never takes effect. */
 export interface RejectedOutcome {
   readonly ending: 'refused';
   readonly return: number;
   readonly returned: number;
 }
 
-/** The client was told nothing, or an indefinite error: the operation takes effect at any time after its call, or never. */
+/**
+ * The client received no response or an indefinite error. The operation can take effect at any time after its call, or
+ * never.
+ */
 export interface UnknownOutcome {
   readonly ending: 'unknown';
-  /** Always Infinity. */
+  /** Always Infinity, because an operation with an unknown outcome never returns. */
   readonly return: number;
   readonly returned: number;
 }
@@ -51,40 +56,49 @@ export type HistoryOperation<Input, Output> = Invocation<Input> &
 /** An operation whose result is known. */
 export type OkOperation<Input, Output> = Invocation<Input> & OkOutcome<Output>;
 
-/** A moment of a history. */
+/** A point in a history. */
 export interface HistoryPoint {
   /** Simulated time, ms. */
   readonly time: number;
-  /** Place in the strict order of all calls and returns. */
+  /** Position in the total order of all calls and returns. */
   readonly position: number;
 }
 
 /** Identifies a recorded operation. */
 export type OperationHandle = number;
 
-/** Records what simulated clients do. Operations without an end count as unknown. */
+/** Records the operations of simulated clients. An operation that has not completed has an unknown outcome. */
 export class HistoryRecorder<Input, Output> {
   readonly #operations: HistoryOperation<Input, Output>[] = [];
   readonly #pending = new Set<OperationHandle>();
   #positionCount = 0;
   #now = Number.NEGATIVE_INFINITY;
 
-  /** Number of operations, with or without an end. */
+  /** The number of recorded operations, including pending ones. */
   get size(): number {
     return this.#operations.length;
   }
 
-  /** The moment after everything that was recorded so far, at simulated time `now`, ms. @throws RangeError when time goes back */
+  /**
+   * Returns a point after everything recorded so far, at simulated time `now` (ms).
+   *  @throws RangeError if time goes backwards
+   */
   moment(now: number): HistoryPoint {
     return { time: now, position: this.#nextPosition(now) };
   }
 
-  /** Records an unknown operation that may have begun at an earlier moment. @throws RangeError when the history is full */
+  /**
+   * Records an operation with an unknown outcome that may have begun as early as `moment`.
+   *  @throws RangeError if the history is full
+   */
   recordUnknownSince(moment: HistoryPoint, client: string, object: string, input: Input): void {
     this.#add({ client, object, input, call: moment.time, called: moment.position, ...UNKNOWN_ENDING });
   }
 
-  /** Records a call at simulated time `now`, ms. @throws RangeError when the history is full or time goes back */
+  /**
+   * Records a call at simulated time `now` (ms).
+   *  @throws RangeError if the history is full or time goes backwards
+   */
   call(client: string, object: string, input: Input, now: number): OperationHandle {
     const called = this.#nextPosition(now);
     const handle = this.#add({ client, object, input, call: now, called, ...UNKNOWN_ENDING });
@@ -92,22 +106,31 @@ export class HistoryRecorder<Input, Output> {
     return handle;
   }
 
-  /** The client was told the result. @throws RangeError when the operation has ended already, or time goes back */
+  /**
+   * Records that the client received a result.
+   *  @throws RangeError if the operation has already completed or time goes backwards
+   */
   ok(handle: OperationHandle, output: Output, now: number): void {
     this.#complete(handle, { ending: 'ok', output, return: now, returned: this.#nextPosition(now) });
   }
 
-  /** The client was told a definite error. @throws RangeError when the operation has ended already, or time goes back */
+  /**
+   * Records that the client received a definite error.
+   *  @throws RangeError if the operation has already completed or time goes backwards
+   */
   rejected(handle: OperationHandle, now: number): void {
     this.#complete(handle, { ending: 'refused', return: now, returned: this.#nextPosition(now) });
   }
 
-  /** The client gave up, or was told an indefinite error. @throws RangeError when the operation has ended already */
+  /**
+   * Records that the client cancelled the call or received an indefinite error.
+   *  @throws RangeError if the operation has already completed
+   */
   unknown(handle: OperationHandle): void {
     this.#complete(handle, UNKNOWN_ENDING);
   }
 
-  /** All operations so far, in the order of their calls. */
+  /** Returns all recorded operations in call order. */
   history(): readonly HistoryOperation<Input, Output>[] {
     return [...this.#operations].sort((a, b) => a.called - b.called);
   }
@@ -133,14 +156,17 @@ export class HistoryRecorder<Input, Output> {
   }
 }
 
-/** An unknown operation that has run after all, as the answer `observer` shows: it took effect before `observer` returned. */
+/**
+ * Completes an operation with an unknown outcome whose effect `observer` saw. It must have taken effect before
+ * `observer` returned.
+ */
 export function deduced<Input, Output>(
   operation: HistoryOperation<Input, Output>,
   output: Output,
   observer: OkOperation<Input, Output>,
 ): OkOperation<Input, Output> {
   const { client, object, input, call, called } = operation;
-  // Half a place before the observer's return: no other operation has that place.
+  // Half a position before the observer's return, so that no other operation has the same position.
   const returned = observer.returned - 0.5;
   return {
     client,
@@ -156,14 +182,13 @@ export function deduced<Input, Output>(
   };
 }
 
-/** True for an operation whose result is known. */
 export function isOk<Input, Output>(
   operation: HistoryOperation<Input, Output>,
 ): operation is OkOperation<Input, Output> {
   return operation.ending === 'ok';
 }
 
-/** Groups the values by key. Each group keeps their order. */
+/** Groups values by key, preserving their order within each group. */
 export function groupByKey<Value, Key>(values: readonly Value[], keyOf: (value: Value) => Key): Map<Key, Value[]> {
   const byKey = new Map<Key, Value[]>();
   for (const value of values) {
@@ -175,7 +200,7 @@ export function groupByKey<Value, Key>(values: readonly Value[], keyOf: (value: 
   return byKey;
 }
 
-/** The end of an operation whose result nobody learns. */
+/** The outcome of an operation whose result the client never receives. */
 export const UNKNOWN_ENDING: UnknownOutcome = {
   ending: 'unknown',
   return: Number.POSITIVE_INFINITY,

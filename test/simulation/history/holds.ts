@@ -1,26 +1,27 @@
-/** Operations on locks that owners hold, and what answers tell before any order is looked for. Several models use this. */
+/** Lock operations and history preprocessing that the mutex and multi-mode lock models share. */
 import { type HistoryOperation, isOk } from './history.js';
 
-/** s shared, u update, x exclusive. */
+/** Lock mode: `s` is shared, `u` is update, `x` is exclusive. */
 export type HoldMode = 's' | 'u' | 'x';
 
 export type HoldInput =
-  /** Acquires the lock; once more if the owner has it already. */
+  /** Acquires the lock, or re-enters it if the owner already holds it. */
   | { readonly op: 'acquire'; readonly owner: string; readonly mode: HoldMode }
   | { readonly op: 'convert'; readonly owner: string; readonly mode: HoldMode }
-  /** Releases one acquire. */
+  /** Releases one acquisition of the lock. */
   | { readonly op: 'release'; readonly owner: string }
-  /** The owner loses all its holds, because its session ends or the lock is revoked. Nobody is told when. */
+  /** The owner loses all its holds, at an unknown time, because its session ends or the lock is revoked. */
   | { readonly op: 'end'; readonly owner: string };
 
-/** For an acquire or a convert, the fencing token; for a release, whether there was anything to release. */
+/** The fencing token for an acquire or convert. For a release, whether the owner held the lock. */
 export type HoldOutput = number | boolean;
 
 export type HoldOperation = HistoryOperation<HoldInput, HoldOutput>;
 
 /**
- * Leaves out owners without any answer. Nothing shows that they held the lock, and everything that others did meanwhile is possible without them, because
- * tokens need not follow each other directly. This does not change the verdict, and spares the search hundreds of unknown ends.
+ * Drops the operations of owners that never received a response. Nothing shows that they held the lock, and the other
+ * owners' operations remain possible without them, because tokens need not be consecutive. This keeps the verdict and
+ * saves the search hundreds of `end` operations with an unknown outcome.
  */
 export function dropUnobservedOwners(operations: readonly HoldOperation[]): readonly HoldOperation[] {
   const owners = new Set(operations.filter(isOk).map(({ input }) => input.owner));
@@ -28,8 +29,8 @@ export function dropUnobservedOwners(operations: readonly HoldOperation[]): read
 }
 
 /**
- * The tokens in all answers, in the order in which they were given in any possible order of operations, because tokens never fall. A model that knows them need
- * not try other ones.
+ * Returns the fencing tokens of all responses in ascending order. Tokens never decrease, so every linearization issues
+ * them in this order and a model need not try any other.
  */
 export function collectTokens(operations: readonly HoldOperation[]): number[] {
   return operations
@@ -38,7 +39,7 @@ export function collectTokens(operations: readonly HoldOperation[]): number[] {
     .sort((a, b) => a - b);
 }
 
-/** True for an answer to an operation without effect: there was nothing to release. */
+/** Returns true for a release that had no effect because the owner held nothing. */
 export function isNoOpRelease({ op }: HoldInput, output: HoldOutput | undefined): boolean {
   return op === 'release' && output === false;
 }

@@ -1,56 +1,60 @@
-/** A model of an exclusive lock with fencing tokens, and of what the tokens protect. */
+/** Sequential model of an exclusive lock with fencing tokens, and of the resource that the tokens protect. */
 import { type HistoryOperation, isOk } from './history.js';
 import type { ReducedHistory, SequentialModel } from './model.js';
 
 export type LockInput =
   | { readonly op: 'acquire' }
   | { readonly op: 'release'; readonly token: number }
-  /** A fenced command: it succeeds only if no greater token was seen before, and its token counts as seen. */
+  /**
+   * A fenced command. It succeeds only if the resource has seen no higher token, and the resource then records its
+   * token.
+   */
   | { readonly op: 'check'; readonly token: number };
 
-/** For an acquire, the token, or null when another owner held the lock; for a release or a check, whether it succeeded. */
+/**
+ * For an acquire, the token, or null if another owner held the lock. For a release or a check, whether it succeeded.
+ */
 export type LockOutput = number | boolean | null;
 
-/** What the sessions of the holders can do. */
 export interface LockModelOptions {
-  /** True when a grant may end at any time without its holder, because the session has expired. */
+  /** True if a hold can end at any time without a release, because the holder's session expires. */
   readonly may_expire: boolean;
 }
 
 export interface LockModelState {
-  /** How many of the tokens in answers have been given. */
+  /** How many of the tokens that appear in responses have been issued so far. */
   readonly knownIssued: number;
-  /** The last token, or the smallest that it can have been. The next one is greater. */
+  /** The last issued token, or its lowest possible value if unknown. The next token is higher. */
   readonly lastToken: number;
-  /** Token of the holder, FREE or UNNAMED. */
+  /** The holder's token, or `FREE`, or `UNKNOWN_HOLDER`. */
   readonly holder: number;
-  /** The greatest token that a check has shown. */
+  /** The highest token that a fenced command has presented. */
   readonly highestSeen: number;
 }
 
-/** The lock is free. Tokens are positive. */
+/** Holder value of a free lock. Real tokens are positive. */
 const FREE = 0;
-/** The lock is held by an owner that was never told its token. */
+/** Holder value of a lock whose owner never received its token. */
 const UNKNOWN_HOLDER = -1;
 
 type LockModel = SequentialModel<LockModelState, LockInput, LockOutput>;
 
 /**
- * A model of a lock that is free at first. Tokens are integers, and rise by at least one with each grant. A history must not have a release with a token that
- * no answer has given, because the model could not tell whose hold it ends.
+ * Creates the model of an initially free lock. Tokens are integers that increase with each grant. A history must not
+ * release a token that appears in no response, because the model could not identify the hold.
  */
 export function createLockModel(options: LockModelOptions): LockModel {
   return modelWithTokens(options, []);
 }
 
-/** `tokens`: those in answers, in the order in which they were given. */
+/** `tokens` lists the tokens that appear in responses, in the order in which they were issued. */
 function modelWithTokens(options: LockModelOptions, tokens: readonly number[]): LockModel {
   return {
     name: 'lock',
     init: { knownIssued: 0, lastToken: 0, holder: FREE, highestSeen: 0 },
     step: (state, input, output) => step(options, tokens, state, input, output),
     key: ({ lastToken, holder, highestSeen }) => `${lastToken},${holder},${highestSeen}`,
-    // A late release may have been the first to show that the grant had ended.
+    // A failed release is not read-only if holds can expire, because it may be the first evidence of the expiry.
     isReadOnly: ({ op }, output) => {
       if (op === 'acquire') return output === null;
       return output === false && (op === 'check' || !options.may_expire);
@@ -70,7 +74,7 @@ function step(
   output: LockOutput | undefined,
 ): LockModelState | undefined {
   const { knownIssued, lastToken, holder, highestSeen } = state;
-  // Tokens rise, so before this one is given, no grant may have this or a greater token.
+  // Tokens increase, so every grant before the next known token must have a lower token.
   const nextKnownToken = tokens[knownIssued] ?? Number.POSITIVE_INFINITY;
   switch (input.op) {
     case 'acquire':
@@ -80,7 +84,7 @@ function step(
         return output === nextKnownToken && nextKnownToken > lastToken
           ? { knownIssued: knownIssued + 1, lastToken: nextKnownToken, holder: nextKnownToken, highestSeen }
           : undefined;
-      // Give an unknown grant the smallest possible token, which leaves the most room for later ones.
+      // Give a grant with an unknown outcome the lowest possible token, which constrains later grants the least.
       return lastToken + 1 < nextKnownToken
         ? { knownIssued, lastToken: lastToken + 1, holder: UNKNOWN_HOLDER, highestSeen }
         : state;

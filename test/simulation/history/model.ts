@@ -1,57 +1,60 @@
-/** The interface of a model for the checker: an object that does one operation after the other. */
+/** The interface of a sequential specification, against which the linearizability checker tests a history. */
 import type { HistoryOperation } from './history.js';
 
 /**
- * A sequential object. Models are pure: states never change, and a step costs about the same however much the object holds. `Output` must exclude undefined,
- * which stands for an answer that never came.
+ * The sequential specification of an object. A model is pure: states are immutable, and the cost of a step barely
+ * depends on the object's size. `Output` must exclude undefined, which represents a missing response.
  */
 export interface SequentialModel<State, Input, Output> {
   readonly name: string;
   readonly init: State;
   /**
-   * The state after `input` was answered with `output`, or undefined when that answer is impossible. If `output` is undefined, any answer will do; then an
-   * effect that nobody can ever notice may be left out by returning `state` itself.
+   * Returns the state after `input` produced `output`, or undefined if that output is impossible. An undefined `output`
+   * matches any response; the model can then skip an effect that is never observable by returning `state` itself.
    */
   step(state: State, input: Input, output: Output | undefined): State | undefined;
-  /** Equal for two states if and only if no further operation can tell them apart. */
+  /** Returns a key that is equal for two states if and only if no later operation can distinguish them. */
   key(state: State): string;
   /**
-   * True when an operation with that answer never changes the state; if `output` is undefined, with any answer. Such an operation can go first wherever it
-   * fits, and can be left out when its answer is unknown.
+   * Returns true if an operation with this output (any output, if undefined) never changes the state. The search takes
+   * such an operation as soon as it fits, and omits it if its outcome is unknown.
    */
   isReadOnly(input: Input, output: Output | undefined): boolean;
   /**
-   * True when `goal`, which is impossible in this state, may become possible after this operation (`output` undefined: its answer is unknown). Operations that
-   * do not help `goal`, nor one without effect, are not tried yet: it must be possible to do them later. Without this function, all operations are tried.
+   * Returns true if `goal`, which is impossible in `state`, may become possible after this operation. `output` is
+   * undefined if the outcome is unknown. The search postpones operations that enable neither `goal` nor a read-only
+   * operation, so they must remain possible later. Without this method, the search tries all operations.
    */
   canEnable?(state: State, input: Input, output: Output | undefined, goal: SearchGoal<Input, Output>): boolean;
-  /** Equal for two inputs that have the same effect in every state, as long as both answers are unknown. */
+  /**
+   * Returns a key that is equal for two inputs with the same effect in every state, provided that both outcomes are
+   * unknown.
+   */
   effectKey(input: Input): string;
-  /** The operation in a few words. `output` is undefined when the answer is unknown. */
+  /** Formats an operation briefly. `output` is undefined if the outcome is unknown. */
   formatOperation(input: Input, output: Output | undefined): string;
-  /** The state in a few words. */
   formatState(state: State): string;
   /**
-   * The part of the object that the operation is about, if the parts are independent; undefined for an operation on all parts. If every operation of a history
-   * has a part, the parts are checked one by one.
+   * Returns the independent partition of the object that the operation accesses, or undefined if it accesses all of
+   * them. If every operation of a history has a partition, the partitions are checked separately.
    */
   partitionOf?(input: Input): string | undefined;
-  /** Reduces the history of one object by what its answers tell about each other, without changing the verdict. */
+  /** Simplifies one object's history using what its responses imply about each other, without changing the verdict. */
   reduceHistory?(operations: readonly HistoryOperation<Input, Output>[]): ReducedHistory<State, Input, Output>;
 }
 
-/** An answer that has to become possible. */
+/** A completed operation that the search is trying to make possible. */
 export interface SearchGoal<Input, Output> {
   readonly input: Input;
   readonly output: Output;
 }
 
-/** The result of `settle`. */
+/** A history after `SequentialModel.reduceHistory` has simplified it. */
 export interface ReducedHistory<State, Input, Output> {
-  /** The model for the check. */
+  /** The model to use for the search, which can be specialized to the history. */
   readonly model: SequentialModel<State, Input, Output>;
-  /** The operations to explain. */
+  /** The operations to linearize. */
   readonly operations: readonly HistoryOperation<Input, Output>[];
-  /** Answers that no order can explain, in one line each. Empty when none was found so early. */
+  /** One line for each response that no linearization can explain. Empty if none was found before the search. */
   readonly contradictions: readonly string[];
 }

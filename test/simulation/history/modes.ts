@@ -1,7 +1,8 @@
 /**
- * A model of a lock with the modes s, u and x: s goes with s and u, all other pairs exclude each other. The lock gets a new token, greater than all before,
- * whenever it enters or leaves mode x; an owner that joins others is told their token. An owner that shares the lock with nobody in the history may still be
- * told the token of earlier holders, because an owner without any answer may have held the lock all the time.
+ * Sequential model of a lock with the modes s, u and x. Mode s is compatible with s and u; all other pairs conflict.
+ * The lock gets a new, higher token whenever it enters or leaves mode x, and an owner that joins other holders receives
+ * their token. An apparently sole holder can still receive the token of earlier holders, because an owner that never
+ * got a response may have held the lock throughout.
  */
 import {
   collectTokens,
@@ -21,15 +22,15 @@ interface ModeHolder {
 }
 
 interface ModesState {
-  /** How many of the tokens in answers have been given. */
+  /** How many of the tokens that appear in responses have been issued so far. */
   readonly knownIssued: number;
-  /** By owner. */
+  /** The current holders, sorted by owner. */
   readonly holders: readonly ModeHolder[];
-  /** The last token, or the smallest that it can have been. */
+  /** The last issued token, or its lowest possible value if unknown. */
   readonly token: number;
-  /** True when an answer has told the last token. */
+  /** True if a response contained the last issued token. */
   readonly isTokenKnown: boolean;
-  /** True when the last token was given in mode x. */
+  /** True if the last token was issued in exclusive mode. */
   readonly wasExclusive: boolean;
 }
 
@@ -37,15 +38,15 @@ type ModesModel = SequentialModel<ModesState, HoldInput, HoldOutput>;
 
 const MODE_STRENGTH = { s: 1, u: 2, x: 3 } satisfies Record<HoldMode, number>;
 
-/** True when two owners can hold a lock in these modes at the same time. */
+/** Returns true if two owners can hold a lock in these modes at the same time. */
 export function areModesCompatible(a: HoldMode, b: HoldMode): boolean {
   return MODE_STRENGTH[a] + MODE_STRENGTH[b] <= MODE_STRENGTH.s + MODE_STRENGTH.u;
 }
 
-/** The model of a lock that is free at first. */
+/** The model of an initially free multi-mode lock. */
 export const multiModeLockModel: ModesModel = createModesModel(null);
 
-/** `tokens`: those in answers, ascending. */
+/** `tokens` lists the tokens that appear in responses, in ascending order. */
 function createModesModel(tokens: readonly number[] | null): ModesModel {
   return {
     name: 'multi-mode lock',

@@ -1,6 +1,6 @@
 /**
- * Models of a mutex, like those for tests of Hazelcast's CP subsystem: who owns it, how often the owner may acquire it again, and which fencing tokens it gets.
- * They ignore modes, so they are for histories in which all requests are for mode x.
+ * Sequential mutex models, like those used to test Hazelcast's CP subsystem. They cover ownership, reentrancy and
+ * fencing tokens. They ignore lock modes, so every request in the history must be for mode x.
  */
 import {
   collectTokens,
@@ -13,15 +13,15 @@ import {
 import type { SequentialModel } from './model.js';
 
 interface MutexState {
-  /** How many of the tokens in answers have been given. */
+  /** How many of the tokens that appear in responses have been issued so far. */
   readonly knownIssued: number;
-  /** '' while it is free. */
+  /** The current owner, or '' if the mutex is free. */
   readonly owner: string;
-  /** How often the owner has acquired the mutex and not released it. */
+  /** The number of the owner's acquisitions that have not been released. */
   readonly count: number;
-  /** The last token, or the smallest that it can have been; 0 when tokens are ignored. */
+  /** The last issued token, or its lowest possible value if unknown. 0 if the model ignores tokens. */
   readonly token: number;
-  /** True when an answer has told the last token. */
+  /** True if a response contained the last issued token. */
   readonly isTokenKnown: boolean;
 }
 
@@ -29,31 +29,28 @@ type MutexModel = SequentialModel<MutexState, HoldInput, HoldOutput>;
 
 interface MutexRules {
   readonly name: string;
-  /** How often an owner may acquire the mutex without releasing it. */
+  /** Maximum number of times that an owner can acquire the mutex without releasing it. */
   readonly limit: number;
   readonly fenced: boolean;
 }
 
-/** A mutex that its owner acquires once, and that only the owner can release. */
+/** A non-reentrant mutex that only its owner can release. */
 export const ownerAwareMutex: MutexModel = createMutexModel({ name: 'owner-aware mutex', limit: 1, fenced: false });
 
-/** The owner may acquire it up to `limit` times, and keeps it until it was released as often. */
+/** A mutex that its owner can acquire up to `limit` times, and holds until it has released each acquisition. */
 export function reentrantMutex(limit: number): MutexModel {
   return createMutexModel({ name: 'reentrant mutex', limit, fenced: false });
 }
 
-/** Like `ownerAwareMutex`; in addition, the token of each acquire is greater than all before. */
+/** A non-reentrant mutex that returns a higher fencing token on each acquire. */
 export const fencedMutex: MutexModel = createMutexModel({ name: 'fenced mutex', limit: 1, fenced: true });
 
-/**
- * Like `reentrantMutex`; in addition, the token of a first acquire is greater than all before, and the owner is told the same one when it acquires the mutex
- * again.
- */
+/** A reentrant mutex that returns a higher fencing token on each first acquire, and the same token on re-entry. */
 export function reentrantFencedMutex(limit: number): MutexModel {
   return createMutexModel({ name: 'reentrant fenced mutex', limit, fenced: true });
 }
 
-/** `tokens`: those in answers, ascending; null when tokens are ignored. */
+/** `tokens` lists the tokens that appear in responses, in ascending order. Null if tokens are ignored. */
 function createMutexModel(rules: MutexRules, tokens: readonly number[] | null = null): MutexModel {
   return {
     name: rules.name,

@@ -1,21 +1,21 @@
-/** A model of a semaphore: owners take permits and give them back, and never more are taken than there are. */
+/** Sequential model of a semaphore: owners acquire and release permits, and never hold more than the limit in total. */
 import { type HistoryOperation, isOk } from './history.js';
 import type { SequentialModel } from './model.js';
 
 export type PermitsInput =
   | { readonly op: 'acquire' | 'release'; readonly owner: string; readonly permits: number }
-  /** All permits of the owner are given back, because its session ends. Nobody is told when. */
+  /** The owner loses all its permits, at an unknown time, because its session ends. */
   | { readonly op: 'end'; readonly owner: string };
 
-/** For a release, whether the owner had as many. */
+/** For a release, whether the owner held enough permits. */
 export type PermitsOutput = boolean;
 
-/** The permits of each owner, by owner. */
+/** The number of permits that each owner holds, sorted by owner. */
 type PermitsState = readonly (readonly [owner: string, permits: number])[];
 
 type PermitsModel = SequentialModel<PermitsState, PermitsInput, PermitsOutput>;
 
-/** The model of a semaphore with that many permits, all of them free at first. */
+/** Creates the model of a semaphore with `limit` permits, all initially free. */
 export function createSemaphoreModel(limit: number): PermitsModel {
   const model: PermitsModel = {
     name: 'semaphore',
@@ -64,7 +64,7 @@ function withOwner(others: PermitsState, owner: string, permits: number): Permit
   return [...all].sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-// Leave out owners without any answer: without their permits, those of others fit even better.
+// Drop owners that never received a response. Omitting their permits only leaves more for the other owners.
 function dropUnobservedOwners(
   operations: readonly HistoryOperation<PermitsInput, PermitsOutput>[],
 ): readonly HistoryOperation<PermitsInput, PermitsOutput>[] {

@@ -1,8 +1,13 @@
-/** Limits how many messages a queue can have had, and how many of them can have been taken. No order explains an answer beyond these limits. */
+/**
+ * Computes bounds on how many messages were enqueued and dequeued. A response outside these bounds is not linearizable.
+ */
 import { isOk } from './history.js';
 import type { QueueInput, QueueOperation } from './queue-facts.js';
 
-/** Answers that contradict the counts, in one line each. `operations`: as `gather` returns them. An empty result does not prove that there is an order. */
+/**
+ * Returns one line for each response that violates the bounds. `operations` must come from `gather`. An empty result
+ * does not prove that the history is linearizable.
+ */
 export function findCountViolations(operations: readonly QueueOperation[]): string[] {
   const completed = operations.filter(isOk);
   const unknown = operations.filter(({ ending }) => ending === 'unknown');
@@ -15,7 +20,7 @@ export function findCountViolations(operations: readonly QueueOperation[]): stri
 
   const countUnknownBefore = (op: QueueInput['op'], position: number) =>
     count(unknown, ({ input, called }) => input.op === op && called < position);
-  /** The most messages that can have been enqueued before a moment. Ids are given in order. */
+  /** Upper bound on the messages enqueued before a history position, using the fact that IDs are assigned in order. */
   const maxEnqueuedBefore = (position: number) => {
     const called = count(enqueues, (other) => other.called < position) + countUnknownBefore('enqueue', position);
     return enqueues.reduce(
@@ -23,11 +28,16 @@ export function findCountViolations(operations: readonly QueueOperation[]): stri
       called,
     );
   };
-  /** By id, the earliest moment at which a client that was told the message can have got it. */
+  /**
+   * For each message ID, the earliest history position at which a client that received the message can have dequeued
+   * it.
+   */
   const earliestDequeue: number[] = [];
   for (const { message, called } of receipts)
     earliestDequeue[message.id] = Math.min(called, earliestDequeue[message.id] ?? Number.POSITIVE_INFINITY);
-  /** Messages up to `last` that no answered dequeue can have taken before a moment: only unknown dequeues can have taken them. */
+  /**
+   * Counts the messages up to ID `last` that only a dequeue with an unknown outcome can have taken before `position`.
+   */
   const countUnreceived = (last: number, position: number) => {
     let unreceived = 0;
     for (let id = 1; id <= last; id++)

@@ -1,40 +1,48 @@
-/** The operations of a queue, and what their answers tell about each other before any order is looked for. */
+/** Defines the queue operations of a history, and derives what their responses imply before the search starts. */
 import { deduced, type HistoryOperation, isOk, type OkOperation, UNKNOWN_ENDING } from './history.js';
 
 export type QueueInput =
-  /** Every body in a history is unique, so it shows which call it came from. */
+  /** Every body in a history is unique, so a body identifies its enqueue call. */
   | { readonly op: 'enqueue'; readonly body: string }
-  /** With `wait_ms` > 0 the answer may come later, but the answer "empty" still needs an instant at which the queue is empty. */
+  /**
+   * With `wait_ms` > 0 the response can be delayed, but an empty result still requires an instant at which the queue is
+   * empty.
+   */
   | { readonly op: 'dequeue'; readonly wait_ms?: number }
   | { readonly op: 'size' };
 
 export interface QueueMessage {
   readonly id: number;
   readonly body: string;
-  /** The session of the client that was told the message has ended. If that was before the client confirmed it, another one may get it too. */
+  /**
+   * The receiving client's session has ended. If it ended before the client confirmed the message, another client can
+   * also receive it.
+   */
   readonly ended?: true;
-  /** True when another client got the message too. Derived from the whole history. */
+  /** True if the message returned to the queue and another client also received it. Derived from the whole history. */
   readonly returns?: true;
 }
 
-/** The id of an enqueue; the message of a dequeue, or null from an empty queue; the number of a size. */
+/**
+ * The message ID for an enqueue, the message (or null if the queue is empty) for a dequeue, or the count for a size
+ * request.
+ */
 export type QueueOutput = number | QueueMessage | null;
 
 export type QueueOperation = HistoryOperation<QueueInput, QueueOutput>;
 
-/** What the answers tell about messages, whatever their order. */
+/** Facts about messages that follow from the responses, regardless of their order. */
 export interface QueueFacts {
-  /** id -> body, for every message in an answer. */
+  /** Maps the ID of every message that appears in a response to its body. */
   readonly bodies: ReadonlyMap<number, string>;
-  /** Ids that a dequeue has returned. */
+  /** The message IDs that a dequeue has returned. */
   readonly received: ReadonlySet<number>;
-  /** Greatest id in an answer; 0 when there is none. */
+  /** The highest message ID in any response, or 0 if there is none. */
   readonly highestId: number;
-  /** True when an answer tells a size. */
+  /** True if any response reports the queue's size. */
   readonly hasSizeResponse: boolean;
 }
 
-/** The result of `gather`. */
 export interface QueueAnalysis {
   readonly facts: QueueFacts;
   readonly operations: readonly QueueOperation[];
@@ -44,16 +52,21 @@ export interface QueueAnalysis {
 type OkQueueOperation = OkOperation<QueueInput, QueueOutput>;
 
 /**
- * Gathers the facts. In every order that explains the history, ids and bodies are paired one to one, and a message is received only if it was enqueued, and
- * only once, unless the session of its receiver has ended. Answers that say otherwise have no order. An unknown enqueue whose body was received has run and got
- * that id, and took effect before the first dequeue with that body returned: it becomes an answered one. With `lends`, a refused dequeue may have had a message
- * for a while, so it counts as unknown. Nothing else is concluded here: a body that nobody has seen may still belong to a missing id.
- * @throws RangeError when two calls have the same body
+ * Derives the facts of a queue history and reports responses that contradict them. In every linearization, IDs and
+ * bodies map one to one, and a message is received only if it was enqueued, and only once unless its receiver's session
+ * has ended.
+ *  An enqueue with an unknown outcome whose body was received becomes a completed enqueue with that ID, which took
+ *  effect before the first dequeue of that body returned. With `redelivers`, a rejected dequeue may have held a message
+ *  temporarily, so its outcome counts as unknown. Nothing else is inferred: a body that was never seen can still belong
+ *  to a missing ID.
+ *  @throws RangeError if two calls have the same body
  */
 export function analyzeQueueHistory(operations: readonly QueueOperation[], redelivers: boolean): QueueAnalysis {
   const calls = indexCallsByBody(operations);
   const pairs = new IdBodyPairs();
-  /** For each message, the first dequeue that received it, and the one that keeps it. */
+  /**
+   * For each message ID, the first dequeue that received it. `finalReceivers` has the dequeue that keeps the message.
+   */
   const receipts = new Map<number, OkQueueOperation>();
   const finalReceivers = new Map<number, OkQueueOperation>();
   const contradictions: string[] = [];
@@ -108,14 +121,14 @@ function indexCallsByBody(operations: readonly QueueOperation[]): Map<string, Qu
   return calls;
 }
 
-/** Pairs of ids and bodies, one to one. */
+/** A one-to-one mapping between message IDs and bodies. */
 class IdBodyPairs {
   readonly bodies = new Map<number, string>();
   readonly ids = new Map<string, number>();
-  /** Ids that an enqueue has returned. */
+  /** The message IDs that an enqueue has returned. */
   readonly enqueued = new Set<number>();
 
-  /** Adds a pair, and returns what it contradicts, if anything. */
+  /** Adds a pair of ID and body. Returns a description of the conflict if either is already paired differently. */
   add(id: number, body: string): string[] {
     const otherBody = this.bodies.get(id) ?? body;
     const otherId = this.ids.get(body) ?? id;
@@ -136,7 +149,10 @@ function hasSessionEnded({ output }: OkQueueOperation): boolean {
   return typeof output === 'object' && output?.ended === true;
 }
 
-/** A dequeue that only tells who keeps a message. */
+/**
+ * Rewrites a dequeue for a queue that redelivers: a rejection becomes unknown, and a message that is not kept is marked
+ * as returned.
+ */
 function markRedelivery(
   operation: QueueOperation,
   finalReceivers: ReadonlyMap<number, OkQueueOperation>,

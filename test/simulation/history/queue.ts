@@ -1,4 +1,4 @@
-/** A model of Concord's queue: first in, first out, with ids from 1 and without gaps. */
+/** Sequential model of a Concord queue: FIFO, with consecutive message IDs starting at 1. */
 import type { SearchGoal, SequentialModel } from './model.js';
 import { findCountViolations } from './queue-counts.js';
 import {
@@ -10,30 +10,33 @@ import {
 } from './queue-facts.js';
 
 /**
- * Messages leave in the order of their ids. So a queue always has a run of ids, and in addition messages that were given back or may be. The ids of bodies
- * never change, so `gather` checks them once for the whole history.
+ * Messages leave in ID order, so a queue is a range of IDs plus the messages that may have been requeued. The state has
+ * no bodies, because a body's ID never changes and `analyzeQueueHistory` checks the pairs once for the whole history.
  */
 export interface QueueModelState {
-  /** Lowest id that no client has received. */
+  /** The lowest message ID that no client has received. */
   readonly first: number;
-  /** The id of the next message. */
+  /** The ID of the next message to be enqueued. */
   readonly next: number;
-  /** Ids below `first` of messages that were lent to clients who do not keep them: they may be back at any time. Ascending. */
+  /**
+   * IDs below `first` whose delivery is never confirmed, so that the messages can be requeued at any time. Ascending.
+   */
   readonly unconfirmed: readonly number[];
 }
 
 type QueueModel = SequentialModel<QueueModelState, QueueInput, QueueOutput>;
 
-/** The facts before anything is known: everything is possible. */
+/** Facts that rule out nothing, used until a history has been analyzed. */
 const NO_FACTS: QueueFacts = { bodies: new Map(), received: new Set(), highestId: 0, hasSizeResponse: true };
 
 /**
- * The model of a queue that is empty at first. The drain at the end of a run needs no operation of its own: it consists of the dequeues that received the rest,
- * and the one that found nothing. They say that everything that was enqueued before has been received or is lent.
+ * The model of an initially empty queue that redelivers unconfirmed messages. The drain at the end of a run needs no
+ * special operation: its dequeues, the last of which finds nothing, show that every earlier message was received or is
+ * unconfirmed.
  */
 export const redeliveringQueueModel: QueueModel = createQueueModel(NO_FACTS, true);
 
-/** The same model, but a message is gone once a dequeue takes it, even if its client never learns of it. That is how older clients dequeue. */
+/** The queue model for older clients: a dequeue removes a message permanently, even if the response never arrives. */
 export const atMostOnceQueueModel: QueueModel = createQueueModel(NO_FACTS, false);
 
 function createQueueModel(facts: QueueFacts, redelivers: boolean): QueueModel {
@@ -44,7 +47,7 @@ function createQueueModel(facts: QueueFacts, redelivers: boolean): QueueModel {
     key: ({ first, next, unconfirmed }) => `${first},${next},${unconfirmed}`,
     isReadOnly: ({ op }, output) => op === 'size' || (op === 'dequeue' && output === null),
     canEnable,
-    // Nobody has seen the bodies of enqueues that stay unknown, so these make no difference.
+    // The bodies of enqueues whose outcome stays unknown were never observed, so those enqueues are interchangeable.
     effectKey: ({ op }) => op,
     formatOperation,
     formatState: (state) => formatState(facts, state),
@@ -74,7 +77,7 @@ function step(
       if (output === undefined) {
         if (first === next) return state;
         if (!redelivers) return facts.received.has(first) ? undefined : { first: first + 1, next, unconfirmed };
-        // A client that is not told a message does not keep it.
+        // A client that never receives the message does not confirm it, so the message can be requeued.
         return { first: first + 1, next, unconfirmed: [...unconfirmed, first] };
       }
       return typeof output === 'object' ? deliver(state, output) : undefined;
@@ -87,8 +90,9 @@ function step(
   }
 }
 
-// A message need not be added or removed before an answer requires it. Keeping a lent message only makes the queue smaller, so that can always wait. Giving one
-// back cannot, because its keeper may be next.
+// Enqueues and dequeues can wait until a response requires them. A dequeue that keeps a redelivered message only
+// shrinks the queue, so it can always wait. A dequeue whose message is requeued cannot, because the final receiver may
+// be next.
 function canEnable(
   state: QueueModelState,
   { op }: QueueInput,
@@ -102,7 +106,7 @@ function canEnable(
   return op === requiredOperation(state, goal);
 }
 
-/** The operation that has to come before this answer is possible. */
+/** Returns the kind of operation that must run before the goal's response is possible. */
 function requiredOperation(
   { first, next, unconfirmed }: QueueModelState,
   { input, output }: SearchGoal<QueueInput, QueueOutput>,
@@ -113,7 +117,7 @@ function requiredOperation(
   return output > next - first + unconfirmed.length ? 'enqueue' : 'dequeue';
 }
 
-// All messages with lower ids are with clients, or may be.
+// A message can be delivered only if all messages with lower IDs are, or may be, held by clients.
 function deliver(
   { first, next, unconfirmed }: QueueModelState,
   { id, returns }: QueueMessage,
@@ -124,9 +128,9 @@ function deliver(
   return { first, next, unconfirmed: returns ? unconfirmed : unconfirmed.filter((other) => other !== id) };
 }
 
-// True when an unknown enqueue, whose body nobody has seen, may have been given this id. It cannot have an id that an answer names. And above all named ids,
-// only the answer to a size could show it. Without one, all messages up there can be left out of an order, together with the unknown dequeues that take them:
-// no other message gets another id by that, and the queue is still empty whenever it was.
+// Returns true if an enqueue with an unknown outcome and an unobserved body can have this ID. The ID must appear in no
+// response. Above the highest known ID, only a size response could reveal the message. Without one, all such messages
+// and their unknown dequeues can be omitted: no other ID changes, and the queue is still empty whenever it was.
 function canBeUnobserved({ bodies, highestId, hasSizeResponse }: QueueFacts, id: number): boolean {
   return !bodies.has(id) && (id < highestId || hasSizeResponse);
 }

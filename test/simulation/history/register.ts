@@ -1,4 +1,4 @@
-/** A model of a register: read, write, compare-and-set. */
+/** Sequential model of a register with read, write and compare-and-set. */
 import { deduced, type HistoryOperation, isOk, type OkOperation } from './history.js';
 import type { ReducedHistory, SequentialModel } from './model.js';
 
@@ -7,21 +7,21 @@ export type RegisterValue = string | null;
 
 export type RegisterInput =
   | { readonly op: 'read' }
-  /** null deletes. */
+  /** Writing null deletes the value. */
   | { readonly op: 'write'; readonly value: RegisterValue }
   /** Writes `value` if the register holds `expected`. */
   | { readonly op: 'cas'; readonly expected: RegisterValue; readonly value: RegisterValue };
 
-/** For a read, the value; for a compare-and-set, whether it wrote; for a write, null. */
+/** The value for a read, whether it succeeded for a compare-and-set, or null for a write. */
 export type RegisterOutput = RegisterValue | boolean;
 
 type RegisterModel = SequentialModel<RegisterValue, RegisterInput, RegisterOutput>;
 type RegisterOperation = HistoryOperation<RegisterInput, RegisterOutput>;
 
-/** The model of a register that is null at first. */
+/** The model of a register that is initially null. */
 export const registerModel: RegisterModel = createRegisterModel(() => true);
 
-/** `noted`: true for values that an operation compares with or was told. All other values are equivalent. */
+/** `isObserved` returns true for values that an operation compares with or returns. All other values are equivalent. */
 function createRegisterModel(isObserved: (value: RegisterValue) => boolean): RegisterModel {
   const valueKey = (value: RegisterValue) => JSON.stringify(isObserved(value) ? [value] : []);
   return {
@@ -56,7 +56,7 @@ function step(
   }
 }
 
-// If an answer shows a value that only one operation writes, then that operation wrote it before the answer came.
+// If a response shows a value that only one operation writes, that operation took effect before the response.
 function reduceHistory(
   history: readonly RegisterOperation[],
 ): ReducedHistory<RegisterValue, RegisterInput, RegisterOutput> {
@@ -84,7 +84,7 @@ function reduceHistory(
   return { model: createRegisterModel((value) => observedValues.has(value)), operations, contradictions: [] };
 }
 
-// The value that the register must have had when the operation took effect.
+// Returns the value that the register must have had when the operation took effect.
 function valueObservedBy({ input, output }: OkOperation<RegisterInput, RegisterOutput>): RegisterValue | undefined {
   if (input.op === 'read') return typeof output === 'boolean' ? undefined : output;
   return input.op === 'cas' && output === true ? input.expected : undefined;

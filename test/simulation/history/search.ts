@@ -1,56 +1,60 @@
-/** Searches for an order that explains the history of one object. */
+/** Searches for a linearization of the history of one object. */
 import { type CandidatePool, CompletedPool, type PoolEntry, UnknownOutcomePool } from './candidates.js';
 import { type HistoryOperation, isOk, type OkOperation } from './history.js';
 import type { SequentialModel } from './model.js';
 
-/** Limits of a search. */
 export interface SearchLimits {
-  /** Most steps of the model for one object; beyond that its verdict is `undecided`. Ten steps take about a microsecond. */
+  /** Maximum model steps per object, after which the verdict is `undecided`. Ten steps take about a microsecond. */
   readonly steps_max: number;
-  /** Most prefixes of orders that are remembered, about 200 bytes each; beyond that the verdict is `undecided` too. */
+  /** Maximum number of memoized prefixes, about 200 bytes each, after which the verdict is `undecided`. */
   readonly visited_max: number;
 }
 
-/** The result of a search. */
 export interface SearchResult<State, Input, Output> {
   readonly verdict: 'ok' | 'violation' | 'undecided';
-  /** Steps of the model that were tried. */
+  /** The number of model steps that the search tried. */
   readonly steps: number;
-  /** The order that explains all answers, or else the longest one that was found. */
+  /** A linearization of all completed operations, or else the longest partial one that was found. */
   readonly order: readonly HistoryOperation<Input, Output>[];
-  /** The state after that order. */
+  /** The model state after the operations in `order`. */
   readonly state: State;
 }
 
-/** A prefix of an order: its last operation, and how the search went on from there. */
+/** A prefix of a linearization: its last operation, and the search's progress in extending it. */
 interface SearchPrefix<State, Op> {
   readonly state: State;
-  /** Number of answered operations in the prefix. */
+  /** The number of completed operations in the prefix. */
   readonly completedCount: number;
   readonly parent: SearchPrefix<State, Op> | undefined;
-  /** The last operation, and the pool that it came from. */
+  /** The candidate pool of the prefix's last operation, which is `entry`. */
   readonly pool: CandidatePool<Op> | undefined;
   readonly entry: PoolEntry<Op> | undefined;
-  /** The pool and the entry that were last tried as the next operation. */
+  /** The index of the current candidate pass. `lastTried` is the last entry tried in that pass. */
   passIndex: number;
   lastTried: PoolEntry<Op> | undefined;
 }
 
-/** Why an operation is tried: its answer is due, or it helps the answer that is due, or it helps an answer that changes nothing. */
+/**
+ * Why the search tries an operation: it is the next to have returned, it enables that operation, or it enables a
+ * read-only one.
+ */
 type CandidateReason = 'due' | 'helps' | 'helps a read';
 
-/** The operations of a pool, or only those with this reason. */
+/** One pass over the candidates of a pool, optionally limited to those with the given reason. */
 interface CandidatePass<Op> {
   readonly pool: CandidatePool<Op>;
   readonly reason?: CandidateReason;
 }
 
 /**
- * Searches for an order of `operations` (none of them refused) that `model` can explain. No operation may come before one that had returned when it was called.
- * This is a depth-first search after Wing & Gong 1993, "Testing and Verifying Concurrent Objects", with Lowe's memory of (set of operations, state) pairs that
- * were reached before ("Testing for Linearizability", 2017), without recursion. It differs in what is tried first: answers that change nothing; then answered
- * operations by the time of their return; and unknown ones only where none of these fits or leads on. If the model can tell which operations help an answer,
- * all others wait. Unknown operations are tried before answered ones that are not due, because those may be needed at their place.
+ * Searches for a linearization of `operations`, which must not include rejected ones. No operation can precede one that
+ * returned before it was called.
+ *  This is an iterative version of the depth-first search of Wing & Gong 1993, "Testing and Verifying Concurrent
+ *  Objects", with Lowe's memoization of (operation set, state) pairs ("Testing for Linearizability", 2017). It differs
+ *  in the order of candidates: read-only operations, then completed operations by return time, and operations with an
+ *  unknown outcome only if none of those succeeds.
+ *  If the model implements `canEnable`, operations that enable nothing are postponed. Unknown operations are then tried
+ *  before completed ones that are not due yet, because those may be needed at their own position.
  */
 export function findLinearization<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
@@ -113,7 +117,7 @@ class LinearizationSearch<State, Input, Output> {
     }
   }
 
-  // The next prefix that is longer by one operation and was not reached before; undefined when there is none.
+  // Returns the next unvisited prefix that is one operation longer, or undefined if there is none.
   #extend(
     prefix: SearchPrefix<State, HistoryOperation<Input, Output>>,
   ): SearchPrefix<State, HistoryOperation<Input, Output>> | undefined {
@@ -132,7 +136,8 @@ class LinearizationSearch<State, Input, Output> {
         const state = this.#applyOperation(prefix.state, entry.operation);
         if (state === undefined) continue;
         pool.take(entry);
-        // In every order that goes on from here, an answer that changes nothing and fits now can be moved to the front. So nothing else has to be tried.
+        // A read-only operation that fits now can be moved to the front of any continuation, so no alternative has to
+        // be tried.
         if (pool === this.#reads) prefix.passIndex = this.#passes.length;
         if (this.#markVisited(state)) {
           const completedCount = prefix.completedCount + (entry.operation.ending === 'ok' ? 1 : 0);
@@ -169,7 +174,7 @@ class LinearizationSearch<State, Input, Output> {
     return after === state ? undefined : after;
   }
 
-  // No mark is the beginning of another one, so marks and state can simply be joined to a key.
+  // No pool key is a prefix of another, so the pool keys and the state key can be concatenated.
   #markVisited(state: State): boolean {
     let key = '';
     for (const pool of this.#pools) key += pool.takenKey();

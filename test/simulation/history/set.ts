@@ -1,17 +1,23 @@
-/** A model of a set: add, remove, contains, members. */
+/** Sequential model of a set with the operations add, remove, contains and members. */
 import type { SequentialModel } from './model.js';
 
 export type SetInput =
   | { readonly op: 'add' | 'remove' | 'contains'; readonly member: string }
   | { readonly op: 'members' };
 
-/** For `add` and `remove`, whether they changed the set; for `contains`, whether it has the member; for `members`, the members in any order. */
+/**
+ * For `add` and `remove`, whether they changed the set; for `contains`, whether it has the member; for `members`, the
+ * members in any order.
+ */
 export type SetOutput = boolean | readonly string[];
 
-/** Bit i is set when the set has the member that was the i-th to be mentioned. */
+/** Bit set of the members. Bit i belongs to the i-th distinct member that the model encountered. */
 export type SetState = bigint;
 
-/** A model of a set that is empty at first. It numbers members as it meets them, so make a new one for each check. */
+/**
+ * Creates the model of an initially empty set. It numbers members as it encounters them, so each check needs a new
+ * model.
+ */
 export function createSetModel(): SequentialModel<SetState, SetInput, SetOutput> {
   const members = new MemberBits();
   return {
@@ -42,10 +48,10 @@ function step(
   return state ^ bit;
 }
 
-/** The bit of each member, numbered as they are met. */
+/** Assigns a bit to each set member, in order of first appearance. */
 class MemberBits {
   readonly #bits = new Map<string, bigint>();
-  /** The sums of answers that were computed before. */
+  /** Memoizes the bit set of each `members` response. */
   readonly #cachedStates = new WeakMap<readonly string[], bigint>();
 
   bitOf(member: string): bigint {
@@ -57,7 +63,7 @@ class MemberBits {
     return bit;
   }
 
-  /** The state with these members; -1n when one is named twice, or when the answer is no list. */
+  /** Returns the bit set for a `members` response, or -1n if the response has a duplicate or is not a list. */
   toState(response: SetOutput): bigint {
     if (typeof response === 'boolean') return -1n;
     let state = this.#cachedStates.get(response);

@@ -1,37 +1,40 @@
-/** A model of a key whose writes are numbered: a register that tells the version of its value too. */
+/** Sequential model of a versioned key: a register whose responses also contain the version of its value. */
 import { deduced, type HistoryOperation, isOk, type OkOperation } from './history.js';
 import type { ReducedHistory, SequentialModel } from './model.js';
 import type { RegisterInput, RegisterValue } from './register.js';
 
-/** What a client was told about a key. */
+/** The value and version of a key, as returned to a client. */
 export interface VersionedValue {
-  /** null: there is no such key. */
+  /** Null if the key does not exist. */
   readonly value: RegisterValue;
-  /** 0: the version was not told. */
+  /** 0 if the response contained no version. */
   readonly version: number;
 }
 
 export type VersionedKeyInput =
-  /** Values are unique, except null. */
+  /** Written values are unique, except for null. */
   | RegisterInput
   /** Writes `value` if the key still has the value of version `at`. */
   | { readonly op: 'cas'; readonly expected: RegisterValue; readonly at: number; readonly value: RegisterValue }
-  /** The value of version `former` counts again, as `version`: everything between them is lost. */
+  /** Reverts to the value of version `former` under the new number `version`. All writes in between are lost. */
   | { readonly op: 'reset'; readonly value: RegisterValue; readonly former: number; readonly version: number };
 
-/** Most contradictions that are shown. */
+/** Maximum number of contradictions that an explanation lists. */
 const CONTRADICTIONS_MAX = 5;
 
 type VersionedKeyModel = SequentialModel<VersionedValue, VersionedKeyInput, VersionedValue>;
 type VersionedKeyOperation = HistoryOperation<VersionedKeyInput, VersionedValue>;
 type OkKeyOperation = OkOperation<VersionedKeyInput, VersionedValue>;
 
-/** Every write makes the next version, except when it deletes a key that does not exist. Every answer tells what the key has after the operation. */
+/**
+ * The model of a versioned key. Every write increments the version, except a delete of a missing key. Every response
+ * contains the key's state after the operation.
+ */
 export const versionedKeyModel: VersionedKeyModel = createVersionedKeyModel(new Map(), () => true);
 
 /**
- * `known`: the values of versions that a client was told: no other write can have made these versions. `noted`: true for values that an operation compares with
- * or was told. All other values are equivalent.
+ * `known` maps each version that a client received to its value, so no other write can have created that version.
+ * `isObserved` returns true for values that an operation compares with or returns. All other values are equivalent.
  */
 function createVersionedKeyModel(
   known: ReadonlyMap<number, RegisterValue>,
@@ -72,13 +75,16 @@ function isConditionMet(
   return input.expected === value && (!('at' in input) || input.at === version);
 }
 
-/** True when a compare-and-set has written: it is told its own value with the version. Otherwise it is told the value that it found. */
+/**
+ * Returns true if the operation wrote. A successful compare-and-set returns its own value, and a failed one the value
+ * that it found.
+ */
 function hasWritten(input: VersionedKeyInput, { value, version }: VersionedValue): boolean {
   if (input.op === 'cas') return value === input.value && (value !== null || version > 0);
   return input.op !== 'read';
 }
 
-/** The state after an operation; undefined when the condition of a write does not hold. */
+/** Returns the state after an operation, or undefined if the condition of a write is not met. */
 function applyInput(state: VersionedValue, input: VersionedKeyInput): VersionedValue | undefined {
   const { value, version } = state;
   switch (input.op) {
@@ -96,13 +102,17 @@ function matchesOutput(state: VersionedValue, { value, version }: VersionedValue
   return state.value === value && (version === 0 || state.version === version);
 }
 
-/** Proof that an unknown write was done: the first answer that needs it, and the version that it made; 0 when nobody was told that. */
+/**
+ * Evidence that a write with an unknown outcome took effect: the first response that implies it, and its version (0 if
+ * unknown).
+ */
 interface WriteEvidence {
   readonly observer: OkKeyOperation;
   readonly version: number;
 }
 
-// An unknown write whose value was seen has run, and has made that version. If it was a compare-and-set, the write before it has run too.
+// An unknown write whose value was observed took effect and created that version. For a compare-and-set, so did the
+// preceding write.
 function reduceHistory(
   history: readonly VersionedKeyOperation[],
 ): ReducedHistory<VersionedValue, VersionedKeyInput, VersionedValue> {
@@ -148,7 +158,9 @@ function reduceHistory(
   return { model: createVersionedKeyModel(known, (value) => observedValues.has(value)), operations, contradictions };
 }
 
-/** Contradictions that can be found without a search: a version with two values, and a version that was told after a newer one. */
+/**
+ * Finds contradictions without a search: a version with two values, or a version that was returned after a newer one.
+ */
 function findContradictions(responses: readonly OkKeyOperation[]): string[] {
   const versioned = responses.filter(({ output }) => output.version > 0);
   const returns = [...versioned].sort((a, b) => a.returned - b.returned);

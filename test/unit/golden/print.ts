@@ -1,4 +1,4 @@
-/** The notation of golden traces: messages, entries, saves and changes of state in a few words. test/golden/raft/README.md explains it. */
+/** Formats messages, entries, disk writes and state changes for golden traces. See test/golden/raft/README.md. */
 import type { RaftGroup } from '../../../node/raft/group.js';
 import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../../node/raft/run.js';
 import type { LogWrite, ReadIndexResult } from '../../../node/raft/state.js';
@@ -11,7 +11,7 @@ import {
   type Role,
 } from '../../../node/raft/types.js';
 
-/** A replica as far as a trace tells of it. */
+/** The state of a replica that a golden trace reports. */
 export interface TracedState {
   readonly role: Role;
   readonly term: number;
@@ -28,7 +28,7 @@ export function captureState(group: RaftGroup): TracedState {
   return { role, term, vote: group.vote, leader, commit, first, log: formatLogEntries(group) };
 }
 
-/** What has changed between two portraits, a line each. */
+/** Describes the differences between two states of a replica, one per line. */
 export function describeChanges(before: TracedState, after: TracedState): string[] {
   const lines: string[] = [];
   const facts: string[] = [];
@@ -52,7 +52,7 @@ export function describeChanges(before: TracedState, after: TracedState): string
   return lines;
 }
 
-/** A message with all of its fields but the group and cluster time. */
+/** Formats a message with all its fields except the Raft group and the cluster time. */
 export function formatMessage(message: PeerMessage): string {
   switch (message.kind) {
     case 'vote_request': {
@@ -92,7 +92,7 @@ export function formatReadResult({ context, index, refused }: ReadIndexResult): 
   return `${formatReadContext(context)} ${refused ? 'refused' : `at ${index}`}`;
 }
 
-// A repair counts its questions from the other end.
+// A repair numbers its read index requests downwards from the largest safe integer.
 function formatReadContext(context: number): string {
   return context > Number.MAX_SAFE_INTEGER / 2 ? 'for its repair' : `read ${context}`;
 }
@@ -104,7 +104,7 @@ export function formatWrite({ hardState, start, batches }: LogWrite): string {
   return parts.join(', ');
 }
 
-/** A run, from an entry on, as index/term and what its entries say: "4/2 x, 5/2 y". */
+/** Formats an entry batch from index `from` onwards as "index/term payload", such as "4/2 x, 5/2 y". */
 export function formatEntryBatch(run: EntryBatch, from = run.first): string {
   const bytes = run.bytes ?? (run.location as Buffer);
   const entries: string[] = [];
@@ -116,7 +116,7 @@ export function formatEntryBatch(run: EntryBatch, from = run.first): string {
   return entries.join(', ');
 }
 
-/** All entries of a replica's log. */
+/** Formats all entries in a replica's log. */
 export function formatLogEntries({ log }: RaftGroup): string[] {
   const entries: string[] = [];
   for (let run = log.batchAt(log.first); run !== undefined; run = log.batchAt(lastIndexOf(run) + 1))

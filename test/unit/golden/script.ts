@@ -1,4 +1,7 @@
-/** Golden scripts: commands for a world of cores, and below each what came of it. test/golden/raft/README.md explains them. */
+/**
+ * Runs golden scripts: commands for a cluster of Raft cores, each followed by its output. See
+ * test/golden/raft/README.md.
+ */
 import {
   type Configuration,
   DEFAULT_RAFT_SETTINGS,
@@ -22,7 +25,7 @@ const KINDS: Readonly<Record<PeerMessage['kind'], true>> = {
   heartbeat_reply: true,
 };
 
-/** Commands: with the names behind each, what it does to the world. What it returns is its output instead of what happened. */
+/** The script commands by name. If a command returns lines, they are its output instead of the recorded trace. */
 const COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: string[]) => string[] | undefined>> = {
   campaign: (cluster, args) => forEachNode(cluster, args, (id) => cluster.campaign(id)),
   elect: (cluster, args) => {
@@ -73,7 +76,10 @@ const COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: string[
   logs: (cluster) => cluster.logs(),
 };
 
-/** Carries out a script. Returns it with what really came of each command; comments and empty lines stay. @throws Error naming the line. */
+/**
+ * Runs a script and returns it with each command's actual output. Comments and empty lines are preserved.
+ * @throws Error with the number of the failing line
+ */
 export function runScript(script: string): string {
   const lines: string[] = [];
   let cluster: ScriptedCluster | null = null;
@@ -101,7 +107,7 @@ function findCommand(name: string): (typeof COMMANDS)[string] {
   return command;
 }
 
-// For each node that is named, or for all.
+// Runs `action` for each node in `ids`, or for all nodes if `ids` is empty.
 function forEachNode(cluster: ScriptedCluster, ids: readonly NodeId[], action: (id: NodeId) => void): undefined {
   for (const id of ids.length > 0 ? ids : cluster.ids) action(id);
 }
@@ -112,7 +118,7 @@ function deliver(cluster: ScriptedCluster, args: readonly string[]): undefined {
   cluster.deliver(parseFilter(filterArgs), deliveryAction, args.includes('reverse'));
 }
 
-// "n1-> n2->n3 append heartbeat": the links, or all, and the kinds, or all.
+// Parses a filter such as "n1-> n2->n3 append heartbeat". Without links or message kinds, it matches all of them.
 function parseFilter(args: readonly string[]): (inFlight: InFlightMessage) => boolean {
   const links = args.filter((arg) => arg.includes('->')).map((arg) => arg.split('->'));
   const kinds = args.filter((arg) => !arg.includes('->'));
@@ -128,7 +134,7 @@ function createCluster(args: readonly string[]): ScriptedCluster {
   return new ScriptedCluster(ids, configuration, settings);
 }
 
-// "n1 n2 outgoing n3 learners n4 outside n5 append_runs_max=1": voters first.
+// Parses arguments such as "n1 n2 outgoing n3 learners n4 outside n5 append_runs_max=1". The voters come first.
 function parseMembers(args: readonly string[]): {
   ids: NodeId[];
   configuration: Configuration;

@@ -1,4 +1,4 @@
-/** Cores with their disks, clocks and messages, moved by hand: nothing happens unless it is told to, and all that happens is written down. */
+/** Raft cores with simulated disks, clocks and messages, driven step by step by a script. Every event is traced. */
 import type { RaftGroup } from '../../../node/raft/group.js';
 import type { MultiRaft } from '../../../node/raft/multi.js';
 import {
@@ -25,31 +25,30 @@ import {
   formatWrite,
 } from './print.js';
 
-/** A message on its way. */
 export interface InFlightMessage {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly message: PeerMessage;
 }
 
-/** What may become of messages that are picked. `duplicate`: a copy arrives, the message itself stays on its way. */
+/** What to do with the selected messages. 'duplicate' delivers a copy and leaves the original in flight. */
 export type DeliveryAction = 'arrive' | 'drop' | 'duplicate';
 
 const SETTLE_STEPS_MAX = 1000;
-/** Every random draw is the middle: an election time-out lasts one and a half times `election_ms`. */
+/** A random source that always returns the midpoint, so that every election timeout is 1.5 times `election_ms`. */
 const MIDPOINT_RANDOM = { uint32: () => 0x8000_0000 };
 
 export class ScriptedCluster {
   readonly #machines: SimulatedRaftNode[];
   readonly #checks: RaftSafetyChecker;
-  /** Each node has a clock of its own: a script says whose time passes. */
+  /** Each node has its own clock, so that a script can advance time for individual nodes. */
   readonly #clocks = new Map<NodeId, number>();
   #inFlight: InFlightMessage[] = [];
   readonly #links = new Set<string>();
   readonly #partition = new Set<string>();
   readonly #stalled = new Set<NodeId>();
   readonly #paused = new Set<NodeId>();
-  /** What each disk is writing, as it was when that began. */
+  /** The trace text of each node's disk write in progress, captured when the write began. */
   readonly #writing = new Map<NodeId, string>();
   #lastReadContext = 0;
   #trace: string[] = [];
@@ -67,14 +66,14 @@ export class ScriptedCluster {
     this.takeTrace();
   }
 
-  /** What has happened since the last time. */
+  /** Returns and clears the trace lines recorded since the last call. */
   takeTrace(): string[] {
     return this.#trace.splice(0);
   }
 
-  // --- time ---------------------------------------------------------------------------------------------------------------------
+  // --- Time ---
 
-  /** A node waits until its election time-out is over. */
+  /** Advances a node's clock until its election timeout fires. */
   campaign(id: NodeId): void {
     const now = this.#now(id);
     const due = this.#group(id).deadline();
@@ -83,7 +82,7 @@ export class ScriptedCluster {
     this.#applyEvent(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
   }
 
-  /** Time passes for a node; what falls due does so in its time. One that stands still does not notice. */
+  /** Advances a node's clock by `ms`, firing each timer at its deadline. A paused node fires no timers. */
   advanceClock(id: NodeId, ms: number): void {
     const begin = this.#now(id);
     const { multi } = this.#machine(id);
@@ -107,9 +106,9 @@ export class ScriptedCluster {
     this.advanceClock(id, 0);
   }
 
-  // --- messages -------------------------------------------------------------------------------------------------------------------
+  // --- Messages ---
 
-  /** Does with those messages on their way that are picked what is said, in order or the last one first. */
+  /** Delivers, drops or duplicates the in-flight messages that match `filter`, in order or in reverse order. */
   deliver(filter: (flight: InFlightMessage) => boolean, action: DeliveryAction, reversed: boolean): void {
     const flights = this.#inFlight.filter(
       (flight) => filter(flight) && (action === 'drop' || this.#isReachable(flight)),
@@ -121,7 +120,7 @@ export class ScriptedCluster {
     }
   }
 
-  /** Delivers what is picked, then lets every disk finish its write, over and over until nothing is left to do. */
+  /** Repeatedly delivers the messages that match `filter` and completes disk writes, until nothing is left to do. */
   settle(filter: (flight: InFlightMessage) => boolean): void {
     for (let steps = 0; steps < SETTLE_STEPS_MAX; steps++) {
       const writing = this.ids.filter((id) => this.#writing.has(id) && !this.#stalled.has(id) && !this.#paused.has(id));
@@ -132,20 +131,20 @@ export class ScriptedCluster {
     throw new Error('the cluster does not settle');
   }
 
-  /** From now on messages between two nodes are lost, and neither notices. */
+  /** Partitions two nodes: their messages are dropped from now on, and neither node notices. */
   partition(a: NodeId, b: NodeId): void {
     this.#partition.add(linkKey(a, b));
   }
 
-  /** They get through again, and connections that could not be made are. */
+  /** Heals all partitions, and opens the connections that they prevented. */
   heal(): void {
     this.#partition.clear();
     for (const a of this.ids) for (const b of this.ids) this.#connect(a, b);
   }
 
-  // --- disks and processes --------------------------------------------------------------------------------------------------------
+  // --- Disks and processes ---
 
-  /** A disk confirms what it is writing; the next write begins. */
+  /** Completes a node's disk write in progress, and starts its next write. */
   completeWrite(id: NodeId): void {
     const text = this.#writing.get(id);
     if (text === undefined) throw new Error(`${id} has no disk write in progress`);
@@ -153,13 +152,13 @@ export class ScriptedCluster {
     this.#applyEvent(id, `${id} has saved ${text}`, () => this.#machine(id).finishWrite(this.#now(id)));
   }
 
-  /** A disk confirms nothing any more unless told to by `save`, or it does again. */
+  /** Stalls or unstalls a node's disk. A stalled disk completes writes only through `completeWrite`. */
   stall(id: NodeId, stalls: boolean): void {
     if (stalls) this.#stalled.add(id);
     else this.#stalled.delete(id);
   }
 
-  /** A process dies, and with its connections what was on its way. What was being written is there afterwards only if `written`. */
+  /** Kills a node and drops its in-flight messages. Its disk write in progress survives only if `written` is true. */
   crash(id: NodeId, written: boolean): void {
     this.#machine(id).crash(written);
     this.#writing.delete(id);
@@ -170,7 +169,7 @@ export class ScriptedCluster {
         this.#applyEvent(peer, `${peer} loses ${id}`, (multi) => multi.onDisconnected(id, this.#now(peer)), true);
   }
 
-  /** A process starts from what is on its disk, and everyone who is up connects with it. */
+  /** Starts a node from its disk, and connects it to every running node. */
   start(id: NodeId): void {
     if (this.#isUp(id)) throw new Error(`${id} is already running`);
     this.#clocks.set(id, this.#clocks.get(id) ?? 0);
@@ -179,9 +178,11 @@ export class ScriptedCluster {
     for (const peer of this.ids) this.#connect(id, peer);
   }
 
-  // --- checkpoints, snapshots, repair -----------------------------------------------------------------------------------------------
+  // --- Checkpoints, snapshots and repair ---
 
-  /** Writes down what a node has applied, durably at once; all but `tail` entries of its log below that go. */
+  /**
+   * Writes a durable checkpoint of a node's applied state, and compacts its log to `tail` entries before that point.
+   */
   checkpoint(id: NodeId, tail: number): void {
     const machine = this.#machine(id);
     const checkpoint = machine.captureCheckpoint(this.#group(id));
@@ -192,7 +193,7 @@ export class ScriptedCluster {
     );
   }
 
-  /** A node sends another its newest checkpoint, which has all of it at once: an offer, then the rows. */
+  /** Sends a node's newest checkpoint to another node as a snapshot: first the offer, then all rows in one step. */
   snapshot(from: NodeId, to: NodeId): void {
     const checkpoint = this.#machine(from).diskOf(GROUP).checkpoint;
     if (checkpoint === null) throw new Error(`${from} has no checkpoint`);
@@ -212,14 +213,14 @@ export class ScriptedCluster {
     );
   }
 
-  /** The disk of a node that is down loses something. */
+  /** Damages the disk of a node that is down. */
   damageDisk(id: NodeId, damage: DataLossKind, from: number): void {
     if (this.#isUp(id)) throw new Error(`${id} must be down to lose data`);
     this.#machine(id).diskOf(GROUP).loseData(damage, from);
     this.#trace.push(`${id} has left: ${formatDiskLog(this.#machine(id)) || 'nothing'}`);
   }
 
-  /** A damaged node has asked all others for their terms. */
+  /** Gives a node under repair the highest term of all other nodes, as if it had queried them. */
   reportPeerTerms(id: NodeId): void {
     const others = this.ids.filter((item) => item !== id);
     const term = Math.max(...others.map((item) => this.#group(item).term));
@@ -228,7 +229,7 @@ export class ScriptedCluster {
     );
   }
 
-  /** That a node is whole again has been written down. */
+  /** Records on a node's disk that its repair is complete. */
   completeRepair(id: NodeId): void {
     const machine = this.#machine(id);
     machine.diskOf(GROUP).finishRepair();
@@ -236,7 +237,7 @@ export class ScriptedCluster {
     this.#applyEvent(id, `${id} has written down that it is whole`, () => this.#group(id).endRepair());
   }
 
-  // --- what users do --------------------------------------------------------------------------------------------------------------
+  // --- Client requests ---
 
   propose(id: NodeId, entries: readonly Proposal[]): void {
     this.#applyEvent(id, `${id} is given ${entries.map(formatProposal).join(', ')}`, () => {
@@ -245,7 +246,7 @@ export class ScriptedCluster {
     });
   }
 
-  /** A node is told what the group is to become. */
+  /** Sets a node's target configuration. */
   setTarget(id: NodeId, target: Members): void {
     this.#applyEvent(id, `${id} is told what the group is to become`, () =>
       this.#group(id).setTargetMembers(target, this.#now(id)),
@@ -265,18 +266,18 @@ export class ScriptedCluster {
     );
   }
 
-  // --- what can be seen -----------------------------------------------------------------------------------------------------------
+  // --- Inspection ---
 
   get ids(): NodeId[] {
     return this.#machines.map(({ id }) => id);
   }
 
-  /** A line for every node: its part, term, log and commit index, and what its disk says of term and vote. */
+  /** Returns one line per node with its role, term, log, commit index, and the term and vote on its disk. */
   state(): string[] {
     return this.ids.map((id) => this.#formatState(id));
   }
 
-  /** A line for every node: its log; of one that is down, that on its disk. */
+  /** Returns one line per node with its log. For a node that is down, shows the log on its disk. */
   logs(): string[] {
     return this.#machines.map((machine) => {
       if (machine.multi === null) return `${machine.id} down: ${formatDiskLog(machine) || 'empty'}`;
@@ -291,7 +292,7 @@ export class ScriptedCluster {
     });
   }
 
-  // --- how it works ---------------------------------------------------------------------------------------------------------------
+  // --- Internals ---
 
   #formatState(id: NodeId): string {
     const machine = this.#machine(id);
@@ -310,7 +311,8 @@ export class ScriptedCluster {
     this.#applyEvent(to, formatInFlight(flight), (multi) => multi.receive(from, message, this.#now(to)));
   }
 
-  // Something happens to a node that is up, then it has its turn. What comes of it stands below the title, which some go without.
+  // Applies an event to a running node, runs its loop iteration, and traces the effects below `title`. If
+  // `skipIfNoEffects` is true, an event without effects is not traced.
   #applyEvent(id: NodeId, title: string, event: (multi: MultiRaft) => unknown, skipIfNoEffects = false): void {
     const machine = this.#machine(id);
     const { multi } = machine;
@@ -363,7 +365,7 @@ export class ScriptedCluster {
     return `${lost ? '-x' : '->'} ${to} ${formatMessage(message)}`;
   }
 
-  // Both ends of a connection notice that it is there.
+  // Connects two running nodes and notifies both, unless they are partitioned or already connected.
   #connect(a: NodeId, b: NodeId): void {
     if (
       a === b ||

@@ -1,12 +1,8 @@
-/**
- * AMQP 0-9-1 as far as the load speaks it: frames, and the methods and messages in them. Numbers are big-endian.
- * https://www.rabbitmq.com/amqp-0-9-1-reference
- */
+/** The subset of AMQP 0-9-1 (big-endian) that the load needs: https://www.rabbitmq.com/amqp-0-9-1-reference */
 
-/** What a client says first. */
 export const PROTOCOL_HEADER = Buffer.from('AMQP\0\0\x09\x01', 'latin1');
 
-/** Methods: the number of their class, then their own. */
+/** AMQP method codes: the class ID in the high 16 bits, and the method ID in the low 16 bits. */
 export const METHODS = {
   connectionStartOk: 0x000a_000b,
   connectionTuneOk: 0x000a_001f,
@@ -24,29 +20,27 @@ export const METHODS = {
   confirmSelect: 0x0055_000a,
 } as const;
 
-/** Bytes of a frame, at most: what RabbitMQ proposes by default. */
+/** RabbitMQ's default maximum frame size. */
 export const FRAME_BYTES_MAX = 131_072;
 
 const METHOD_FRAME = 1;
 const HEADER_FRAME = 2;
 const BODY_FRAME = 3;
 const FRAME_END = 0xce;
-/** Type, channel and length stand before what is in a frame. */
+/** A frame header contains the frame's type, channel and payload length. */
 const FRAME_HEADER_BYTES = 7;
 const BASIC_CLASS_ID = 60;
-/** The only property of a message that is given, and its value: to be kept on disk. */
+/** The flag of `delivery-mode`, the only message property that is set. `PERSISTENT` stores the message on disk. */
 const DELIVERY_MODE = 1 << 12;
 const PERSISTENT = 2;
 
-/** A method that is called, in its frame. */
 export function encodeMethod(channel: number, method: number, ...fields: readonly Buffer[]): Buffer {
   return encodeFrame(METHOD_FRAME, channel, [uint32(method), ...fields]);
 }
 
-/** A persistent message for a queue, in as many frames as it takes. */
 export function encodePersistentPublish(channel: number, queue: string, message: Buffer): Buffer {
   const frames = [
-    // By the exchange without a name, which has a way to each queue. It need not come back when there is none.
+    // Use the default exchange, which routes to every queue by name. An unroutable message need not be returned.
     encodeMethod(channel, METHODS.basicPublish, uint16(0), shortString(''), shortString(queue), uint8(0)),
     encodeFrame(HEADER_FRAME, channel, [
       ...[uint16(BASIC_CLASS_ID), uint16(0), uint32(0), uint32(message.length)],
@@ -59,7 +53,7 @@ export function encodePersistentPublish(channel: number, queue: string, message:
   return Buffer.concat(frames);
 }
 
-/** Takes the methods out of what has come, each with the fields behind it. Returns the rest: a frame that is not complete. */
+/** Calls `onMethod` for each complete method frame. Returns the remaining bytes, which are an incomplete frame. */
 export function decodeMethods(received: Buffer, onMethod: (method: number, fields: Buffer) => void): Buffer {
   let offset = 0;
   while (received.length >= offset + FRAME_HEADER_BYTES) {
@@ -88,18 +82,17 @@ export function uint32(value: number): Buffer {
   return buffer;
 }
 
-/** A text of up to 255 bytes. */
+/** Encodes a string of up to 255 bytes. */
 export function shortString(value: string): Buffer {
   return Buffer.concat([uint8(value.length), Buffer.from(value)]);
 }
 
-/** A text of any length, or what else has its length before it. */
 export function longString(value: string | Buffer): Buffer {
   const content = Buffer.from(value);
   return Buffer.concat([uint32(content.length), content]);
 }
 
-/** A table of texts, of what is true or false, and of further tables. */
+/** Encodes a field table of strings, booleans and nested tables, which must already be encoded. */
 export function fieldTable(fields: Readonly<Record<string, string | boolean | Buffer>>): Buffer {
   const encodeField = ([key, value]: readonly [string, string | boolean | Buffer]) => {
     if (typeof value === 'boolean') return [shortString(key), Buffer.from('t'), uint8(value ? 1 : 0)];

@@ -1,4 +1,4 @@
-/** `bench compare`: the same load on Concord and on other servers of this machine, in turns. */
+/** `bench compare`: runs the same load on Concord and on other servers on this machine, in interleaved runs. */
 import { ConcordError } from '../../../protocol/errors.js';
 import type { NodeState } from '../../../protocol/node-state.js';
 import type { BenchReporter } from '../figures.js';
@@ -11,10 +11,9 @@ import type { RunningServer } from './processes.js';
 import { type ComparedServer, OTHER_SERVERS } from './servers.js';
 import { ComparisonRuns, type Contender, runInterleaved } from './turns.js';
 
-/** A server that is there, and its version. */
 type ServerWithVersion = readonly [ComparedServer, string];
 
-/** An aborted signal ends it early, with the medians of what was measured by then. @throws ConcordError */
+/** Aborting the signal ends the comparison early, with the medians of the runs so far. @throws ConcordError */
 export async function benchCompare(
   {
     cluster,
@@ -29,7 +28,7 @@ export async function benchCompare(
 ): Promise<void> {
   const installed = await findInstalledServers(reporter.onProgress);
   const load = { depths: inFlight, clients, size, names: 0, queues: 1, seconds };
-  // What a turn fills is left empty, so that the next one begins like it.
+  // Each run cleans up its data, so that every run starts from the same state.
   const common = { ...load, timeout_ms, slow_disk_ms: null, tidy: true };
   const createMeasure = (request: Pick<LoadRequest, 'kind' | 'nodes' | 'secret' | 'pids'>): Contender['measure'] => {
     return (onResult) =>
@@ -65,7 +64,7 @@ export async function benchCompare(
   }
 }
 
-/** Names those that are missing, with the packages that have them. @throws ConcordError START_FAILED when none is there */
+/** Reports missing servers with their Debian packages. @throws ConcordError START_FAILED if none is installed */
 async function findInstalledServers(onProgress: (text: string) => void): Promise<ServerWithVersion[]> {
   const versions = await Promise.all(OTHER_SERVERS.map(detectServerVersion));
   const installed = OTHER_SERVERS.flatMap((server, i): ServerWithVersion[] => {

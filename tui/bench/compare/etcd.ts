@@ -1,6 +1,6 @@
 /**
- * Writes to etcd by gRPC: a message in HTTP/2, whose outcome is told in the trailers. The JSON gateway of etcd would only
- * translate into the same. https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md
+ * Writes to etcd over gRPC: each call is an HTTP/2 stream whose status is in the trailers. etcd's JSON gateway would
+ * only add a translation to gRPC. See https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md
  */
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from 'node:http2';
 import { connectionError, findServerLeader, type ServerWriter, writeRejectedError } from './writer.js';
@@ -12,11 +12,11 @@ const PUT_HEADERS = {
   [constants.HTTP2_HEADER_CONTENT_TYPE]: 'application/grpc',
   [constants.HTTP2_HEADER_TE]: 'trailers',
 };
-/** Fields of a PutRequest: their number and `bytes` as their type. */
+/** Protobuf tags of the fields of a PutRequest: the field number, and wire type 2 (length-delimited). */
 const KEY_TAG = (1 << 3) | 2;
 const VALUE_TAG = (2 << 3) | 2;
 
-/** The node that leads, of which it tells in its metrics. @throws ConcordError UNREACHABLE */
+/** @throws ConcordError UNREACHABLE */
 export function findEtcdLeader(addresses: readonly string[]): Promise<string> {
   return findServerLeader(NAME, addresses, async (address, signal) => {
     const metrics = await fetch(`http://${address}/metrics`, { signal });
@@ -24,7 +24,7 @@ export function findEtcdLeader(addresses: readonly string[]): Promise<string> {
   });
 }
 
-/** Connects to a node. @throws ConcordError UNREACHABLE */
+/** @throws ConcordError UNREACHABLE */
 export function connectEtcd(address: string, size: number): Promise<ServerWriter> {
   return new Promise((resolve, reject) => {
     const session = connect(`http://${address}`);
@@ -54,11 +54,11 @@ class EtcdWriter implements ServerWriter {
         else if (status !== undefined)
           reject(writeRejectedError(NAME, `${headers['grpc-message'] ?? `status ${status}`}`));
       };
-      // Without a message in the answer, its only headers are the trailers.
+      // A response without a message carries its status in the headers instead of the trailers.
       stream.on('response', onHeaders);
       stream.on('trailers', onHeaders);
       stream.on('error', (error) => reject(connectionError(NAME, this.#address, error.message)));
-      // Does nothing after an answer.
+      // This rejection has no effect if a response has already settled the promise.
       stream.on('close', () => reject(connectionError(NAME, this.#address)));
       stream.resume();
       stream.end(
@@ -72,14 +72,14 @@ class EtcdWriter implements ServerWriter {
   }
 }
 
-/** A message as gRPC sends it: not compressed, and its length. */
+/** Adds the gRPC prefix to a message: the compression flag (off) and the length. */
 function encodeGrpcFrame(message: Buffer): Buffer {
   const prefix = Buffer.alloc(5);
   prefix.writeUInt32BE(message.length, 1);
   return Buffer.concat([prefix, message]);
 }
 
-/** What stands before the bytes of a field in protobuf: its number and type, and how many they are, seven bits a byte. */
+/** Encodes the header of a length-delimited protobuf field: its tag, and its length as a varint. */
 function encodeFieldHeader(tag: number, length: number): Buffer {
   const bytes = [tag];
   let remaining = length;

@@ -1,4 +1,4 @@
-/** The other servers as the bench sees them: which are installed, and those that another process holds for it. */
+/** Detects which comparison servers are installed, and starts them through a separate host process. */
 import { execFile, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../../protocol/errors.js';
@@ -8,33 +8,30 @@ import { createInterruptedError } from '../workload.js';
 import type { RunningServer } from './processes.js';
 import type { ComparedServer, OtherServerId } from './servers.js';
 
-/** The only order. */
 export interface ServerHostRequest {
   readonly start: readonly OtherServerId[];
 }
 
-/** The answer. */
 export type ServerHostResponse =
   | { readonly type: 'running'; readonly servers: Readonly<Partial<Record<OtherServerId, RunningServer>>> }
   | { readonly type: 'failed'; readonly error: SerializedError };
 
 const HOST_PROGRAM = fileURLToPath(new URL('./servers-main.js', import.meta.url));
 
-/** Servers that run until they are left. */
 export interface HostedServers {
   readonly running: ReadonlyMap<OtherServerId, RunningServer>;
-  /** Resolves when their processes are gone, and what they wrote. */
+  /** Stops the servers. Resolves when their processes have exited and their data is deleted. */
   stop(): Promise<void>;
 }
 
-/** Starts these servers. An aborted signal ends that early, and does nothing to servers that run. @throws ConcordError START_FAILED, CANCELLED */
+/** Aborting the signal cancels the startup, but not running servers. @throws ConcordError START_FAILED, CANCELLED */
 export function startServers(servers: readonly ComparedServer[], signal: AbortSignal): Promise<HostedServers> {
   return new Promise((resolve, reject) => {
     const interrupted = createInterruptedError();
     if (signal.aborted) throw interrupted;
-    // Detached: keys pressed in the terminal reach the bench only, which ends them in good order.
+    // Detached, so that Ctrl-C reaches only the benchmark, which then stops the servers gracefully.
     const child = fork(HOST_PROGRAM, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
-    // Not its `close`, which Node does not tell when this end of the channel was closed first.
+    // Wait for `exit`, because Node.js does not emit `close` if the parent disconnected the IPC channel first.
     const exited = new Promise<void>((onExit) => child.once('exit', () => onExit()));
     const stop = () => {
       if (child.connected) child.disconnect();
@@ -63,7 +60,7 @@ export function startServers(servers: readonly ComparedServer[], signal: AbortSi
   });
 }
 
-/** The version of an installed server; null when it is not there. */
+/** Returns the version of a server, or null if it is not installed. */
 export function detectServerVersion({
   versionCommand: [program, ...args],
 }: Pick<ComparedServer, 'versionCommand'>): Promise<string | null> {

@@ -1,4 +1,4 @@
-/** The processes of other servers, all of them in one temporary folder. They end with it. */
+/** Starts and stops the processes of the comparison servers, whose data is in one temporary directory. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -10,31 +10,28 @@ import { findFreeAddresses } from '../../cluster/ports.js';
 import { pollUntil } from '../../control-flow.js';
 import type { NodeLayout, ServerLaunchSpec } from './servers.js';
 
-/** Three nodes of RabbitMQ take up to a minute on two cores that are busy otherwise. */
+/** Three RabbitMQ nodes take up to a minute to start on two busy cores. */
 const STARTUP_TIMEOUT_MS = 120_000;
-/** What a server may take to end when it is asked to; then it is killed. */
+/** Time between SIGTERM and SIGKILL when a server is stopped. */
 const STOP_GRACE_MS = 5000;
 const POLL_INTERVAL_MS = 20;
-/** What is shown of the log of a server that did not start. */
 const ERROR_LOG_TAIL_LENGTH = 400;
 
-/** A server that runs. */
 export interface RunningServer {
-  /** Where its nodes listen for clients. */
+  /** The address on which each node of the server listens for clients. */
   readonly addresses: readonly string[];
-  /** Its processes, by node. */
+  /** Process IDs by node name. */
   readonly pids: Readonly<Record<string, number>>;
 }
 
-/** Servers that run until `end`. */
 export class ServerProcesses {
   readonly #directory = mkdtempSync(join(tmpdir(), 'concord-compare-'));
   readonly #children: ChildProcess[] = [];
-  /** Addresses that servers were given. They may not listen there yet. */
+  /** Addresses that are assigned to servers, which may not be listening on them yet. */
   readonly #assigned = new Set<string>();
   #isStopping = false;
 
-  /** Starts all nodes of a server, after what it needs. Resolves when each of them listens. @throws ConcordError START_FAILED */
+  /** Starts a server's dependency, then its nodes, and waits until all listen. @throws ConcordError START_FAILED */
   async start(server: ServerLaunchSpec): Promise<RunningServer> {
     const dependencyAddress =
       server.dependency === undefined ? '' : ((await this.start(server.dependency)).addresses[0] ?? '');
@@ -57,7 +54,6 @@ export class ServerProcesses {
     };
   }
 
-  /** Ends every process, and removes what they wrote. */
   async stopAndDeleteData(): Promise<void> {
     this.#isStopping = true;
     await Promise.all(this.#children.map(terminate));
@@ -66,7 +62,7 @@ export class ServerProcesses {
 
   async #assignAddresses(count: number): Promise<readonly string[]> {
     const found = await findFreeAddresses(this.#assigned.size + count);
-    // Servers start side by side: another one may have been given some of these meanwhile.
+    // Servers start concurrently, so another server may have been assigned some of these addresses during the await.
     const free = found.filter((address) => !this.#assigned.has(address)).slice(0, count);
     if (free.length < count) return this.#assignAddresses(count);
     for (const address of free) this.#assigned.add(address);
@@ -78,7 +74,7 @@ export class ServerProcesses {
     const log = `${directory}.log`;
     mkdirSync(directory, { mode: 0o700 });
     const { args = [], extraEnv, files = {} } = server.createSettings({ ...layout, directory });
-    // Some hold secrets, and are refused when others could read them.
+    // Some files contain secrets, and the server rejects them if other users can read them.
     for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text, { mode: 0o600 });
     const output = openSync(log, 'a');
     const child = spawn(server.program, args, {
@@ -87,14 +83,14 @@ export class ServerProcesses {
       stdio: ['ignore', output, output],
     });
     closeSync(output);
-    // Who waits for it to listen finds that it is gone.
+    // Ignore spawn errors here: `waitUntilListening` detects that the process is not running.
     child.on('error', () => {});
     this.#children.push(child);
     return { child, log };
   }
 }
 
-/** Servers take what their settings leave open from variables, which may be meant for a server of the user: a folder, for example. */
+/** This process's environment without the variables that configure a user's own server, such as its directory. */
 function serverEnvironment(): NodeJS.ProcessEnv {
   const isServerSetting = (name: string) => /^(ETCD|ERL|RABBITMQ)_/.test(name) && name !== 'ETCD_UNSUPPORTED_ARCH';
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !isServerSetting(name)));

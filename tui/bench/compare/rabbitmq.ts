@@ -1,4 +1,4 @@
-/** Writes to RabbitMQ: messages for a quorum queue, each of which counts when the queue has confirmed it. */
+/** Writes messages to a RabbitMQ quorum queue. A write counts when its publisher confirm arrives. */
 import type { Socket } from 'node:net';
 import type { ConcordError } from '../../../protocol/errors.js';
 import type { Deferred } from '../../control-flow.js';
@@ -20,20 +20,19 @@ import { connectionError, connectToServer, type ServerWriter, writeCoalesced, wr
 
 const NAME = 'RabbitMQ';
 const QUEUE = 'bench';
-/** Connections as such have number 0, and one channel is enough. */
+/** Channel 0 is reserved for connection methods. The load needs only one other channel. */
 const CONTROL_CHANNEL = 0;
 const CHANNEL = 1;
-/** By default it has this user, who is let in from the same machine only. */
+/** Credentials of RabbitMQ's default user, which can log in only from the same machine. */
 const CREDENTIALS = '\0guest\0guest';
-/** What a queue is declared with, as bits. */
 const DECLARE_FLAG_PASSIVE = 1;
 const DECLARE_FLAG_DURABLE = 2;
-/** It is led by the node where it is declared. */
+/** Declares a quorum queue whose leader is the node that receives the declaration. */
 const QUEUE_ARGUMENTS = fieldTable({ 'x-queue-type': 'quorum', 'x-queue-leader-locator': 'client-local' });
 
 type PendingCall = Pick<Deferred, 'resolve' | 'reject'>;
 
-/** Makes the queue. Returns the node that leads it. @throws ConcordError UNREACHABLE */
+/** Declares the queue, and returns the address of its leader. @throws ConcordError UNREACHABLE */
 export async function declareRabbitmqQueue(addresses: readonly string[]): Promise<string> {
   const [leader = '', ...others] = addresses;
   const declare = async (address: string, flags: number) => {
@@ -43,12 +42,12 @@ export async function declareRabbitmqQueue(addresses: readonly string[]): Promis
       .finally(() => channel.close());
   };
   await declare(leader, DECLARE_FLAG_DURABLE);
-  // A node that found no other when it started is a cluster of its own, and would not take part.
+  // Check that every node knows the queue: a node that found no peers at startup forms its own cluster.
   await Promise.all(others.map((other) => declare(other, DECLARE_FLAG_DURABLE | DECLARE_FLAG_PASSIVE)));
   return leader;
 }
 
-/** Opens a channel to a node, on which messages are confirmed. @throws ConcordError UNREACHABLE */
+/** Opens a channel to a node, with publisher confirms enabled. @throws ConcordError UNREACHABLE */
 export async function connectRabbitmq(address: string, size: number): Promise<ServerWriter> {
   const channel = await openWriter(address, size);
   await channel.call(METHODS.confirmSelect, uint8(0));
@@ -64,14 +63,12 @@ async function openWriter(address: string, size: number): Promise<RabbitmqWriter
 class RabbitmqWriter implements ServerWriter {
   readonly #socket: Socket;
   readonly #message: Buffer;
-  /** Messages that are not confirmed, by number: the first one on a channel is 1. */
+  /** Unconfirmed messages by delivery tag. The first tag on a channel is 1. */
   readonly #unconfirmed = new Map<number, PendingCall>();
   #lastTag = 0;
-  /** The method that is to be answered. There is one at a time. */
+  /** The method call that awaits its response. Only one is in flight at a time. */
   #pendingCall: PendingCall | null = null;
-  /** Why it takes nothing any more. */
   #closeError: ConcordError | null = null;
-  /** What has come of a frame that is not complete. */
   #partialFrame: Buffer = Buffer.alloc(0);
 
   constructor(socket: Socket, address: string, size: number) {
@@ -86,7 +83,7 @@ class RabbitmqWriter implements ServerWriter {
 
   async open(): Promise<void> {
     await this.#request(PROTOCOL_HEADER);
-    // Told when it is short of memory or disk, where it would otherwise just stop reading.
+    // Request a notification if the server runs low on memory or disk. Otherwise it silently stops reading.
     const properties = fieldTable({ capabilities: fieldTable({ 'connection.blocked': true }) });
     await this.#request(
       encodeMethod(
@@ -98,7 +95,7 @@ class RabbitmqWriter implements ServerWriter {
         shortString('en_US'),
       ),
     );
-    // One channel, and no heartbeats: connections of the load rest while fewer messages are in flight than there are of them.
+    // Disable heartbeats, because some connections are idle if there are more connections than messages in flight.
     const tuneOk = encodeMethod(
       CONTROL_CHANNEL,
       METHODS.connectionTuneOk,
@@ -115,7 +112,7 @@ class RabbitmqWriter implements ServerWriter {
     await this.call(METHODS.channelOpen, shortString(''));
   }
 
-  /** Calls a method that is answered. @throws ConcordError */
+  /** Calls an AMQP method and waits for its response. @throws ConcordError */
   call(method: number, ...fields: readonly Buffer[]): Promise<void> {
     return this.#request(encodeMethod(CHANNEL, method, ...fields));
   }
@@ -161,7 +158,7 @@ class RabbitmqWriter implements ServerWriter {
         break;
       case METHODS.connectionClose:
       case METHODS.channelClose:
-        // Behind a number.
+        // The reason text follows a two-byte reply code.
         this.#failWithReason(fields.subarray(2));
         break;
       default:
@@ -169,7 +166,7 @@ class RabbitmqWriter implements ServerWriter {
     }
   }
 
-  /** The messages that an answer is about: one, or all up to it. */
+  /** Removes and returns the messages that an ack or nack covers: one delivery tag, or all tags up to it. */
   #takeConfirmed(fields: Buffer): readonly PendingCall[] {
     const last = Number(fields.readBigUInt64BE());
     const isMultiple = (fields[8] ?? 0) & 1;

@@ -5,7 +5,7 @@ import { connectionError, connectToServer, OrderedRequests, type ServerWriter, w
 const NAME = 'Redis';
 const LINE_END = '\r\n';
 
-/** Connects to a server. @throws ConcordError UNREACHABLE */
+/** @throws ConcordError UNREACHABLE */
 export async function connectRedis(address: string, size: number): Promise<ServerWriter> {
   return new RedisWriter(await connectToServer(NAME, address), address, size);
 }
@@ -13,12 +13,10 @@ export async function connectRedis(address: string, size: number): Promise<Serve
 class RedisWriter implements ServerWriter {
   readonly #socket: Socket;
   readonly #address: string;
-  /** The end of every command. */
   readonly #encodedValue: string;
   readonly #pending: OrderedRequests;
-  /** Commands of this turn, sent together. */
+  /** The commands of the current event loop tick, which are sent in one write. */
   #outgoing = '';
-  /** An answer that has not quite come. */
   #partialLine = '';
 
   constructor(socket: Socket, address: string, size: number) {
@@ -46,7 +44,7 @@ class RedisWriter implements ServerWriter {
     this.#outgoing = '';
   }
 
-  /** Each answer to a SET is one line. */
+  /** Each response to a SET command is one line. */
   #onData(text: string): void {
     const lines = (this.#partialLine + text).split(LINE_END);
     this.#partialLine = lines.pop() ?? '';

@@ -1,6 +1,6 @@
 /**
- * Holds the other servers of `bench compare`, and is started by it, never by hand. It is a process of its own so that they end
- * and their folder goes in whatever way the bench ends: the channel between the two closes even when the bench is killed.
+ * Entry point of the process that hosts the servers of `bench compare`; not meant to be run by hand. As a separate
+ * process, it can stop them and delete their data even if the benchmark is killed, which closes the IPC channel.
  */
 import { serializeError } from '../../cluster/talk.js';
 import type { ServerHostRequest, ServerHostResponse } from './held-servers.js';
@@ -24,6 +24,6 @@ async function startRequested(ids: ServerHostRequest['start']): Promise<ServerHo
 }
 
 function send(message: ServerHostResponse): void {
-  // Whoever has gone hears nothing.
+  // Ignore send errors, because the benchmark may already have exited.
   if (process.connected) process.send?.(message, undefined, {}, () => {});
 }

@@ -1,62 +1,49 @@
-/** The servers that `bench compare` puts beside Concord: what they are, and with which settings each of their nodes is started. */
+/** The servers that `bench compare` measures alongside Concord, and the settings with which their nodes start. */
 import { randomBytes } from 'node:crypto';
 import { parseAddress } from '../../../protocol/address.js';
 
-/** Their names in what programs read. */
 export type OtherServerId = 'etcd' | 'rabbitmq' | 'redis' | 'zookeeper';
 
-/** Where an answered write is: lost with the process, or safe while a majority of disks is left. */
+/** Where an acknowledged write is stored: only in the memory of a process, or on the disks of a majority. */
 export type ServerDurability = 'memory' | 'majority';
 
-/** For how long a session of ZooKeeper may say nothing: a day. */
 export const ZOOKEEPER_SESSION_TIMEOUT_MS = 86_400_000;
 
-/** Where a node of a server runs. */
 export interface NodeLayout {
-  /** Which of its nodes it is, from 0. */
+  /** The node's position among the nodes of its server, starting at 0. */
   readonly index: number;
-  /** What each of its nodes listens on. The first address is for clients. */
+  /** The listen addresses of every node of the server. The first address of each node is for clients. */
   readonly addresses: readonly (readonly string[])[];
-  /** For its data. */
   readonly directory: string;
-  /** Where the server that it needs listens; '' when it needs none. */
+  /** The address of the server that this server depends on; '' if there is none. */
   readonly dependencyAddress: string;
 }
 
-/** What a node is started with. */
 export interface LaunchSettings {
-  /** Arguments of its program. */
   readonly args?: readonly string[];
-  /** Environment variables, beside those that are not about servers. */
   readonly extraEnv?: Readonly<Record<string, string>>;
-  /** Files that it expects in its folder, by name. */
+  /** Files to create in the node's directory, as contents by file name. */
   readonly files?: Readonly<Record<string, string>>;
 }
 
-/** How a server is started. */
 export interface ServerLaunchSpec {
-  /** Its nodes are called this and a number. */
+  /** Prefix of the node names, which end with a number. */
   readonly id: string;
-  /** As people write it. */
   readonly name: string;
-  /** It becomes the node itself: what it uses is measured by its process. */
+  /** The executable. Its process must be the node itself, because resource usage is measured by its pid. */
   readonly program: string;
   readonly nodes: number;
-  /** Addresses that a node listens on. */
   readonly portsPerNode: number;
-  /** A server that all of its nodes need, and that listens before they start. */
+  /** Another server that must be listening before the nodes of this server start. */
   readonly dependency?: ServerLaunchSpec;
   createSettings(layout: NodeLayout): LaunchSettings;
 }
 
-/** What is known of a server. */
 export interface ComparedServer extends ServerLaunchSpec {
   readonly id: OtherServerId;
-  /** A command that tells its version, and does nothing else. */
   readonly versionCommand: readonly [program: string, ...args: string[]];
-  /** The Debian package that has the program. */
   readonly debianPackage: string;
-  /** What the load asks of it. */
+  /** The name of the server's command that the load sends. */
   readonly command: string;
   readonly durable: ServerDurability;
 }
@@ -69,7 +56,7 @@ const etcd: ComparedServer = {
   debianPackage: 'etcd-server',
   command: 'Put',
   nodes: 3,
-  // Every write is synced before it is answered, unless --unsafe-no-fsync is given.
+  // etcd syncs every write before it responds, unless --unsafe-no-fsync is set.
   durable: 'majority',
   portsPerNode: 2,
   createSettings({ index, addresses, directory }) {
@@ -80,7 +67,7 @@ const etcd: ComparedServer = {
       ...['--listen-client-urls', `${clients}`, '--advertise-client-urls', `${clients}`],
       ...['--listen-peer-urls', `${peers}`, '--initial-advertise-peer-urls', `${peers}`],
       ...['--initial-cluster', members.join(','), '--initial-cluster-state', 'new'],
-      // It keeps every value that a key has had. By default it takes no more writes at 2 GB; 8 is the most that it recommends.
+      // etcd keeps every revision of a key, and rejects writes at 2 GB by default. 8 GB is its recommended maximum.
       ...['--quota-backend-bytes', `${8 * 2 ** 30}`, '--log-level', 'error'],
     ];
     return { args };
@@ -99,12 +86,12 @@ const redis: ComparedServer = {
   portsPerNode: 1,
   createSettings({ index, addresses, directory }) {
     const { host, port } = parseAddress(addresses[index]?.[0] ?? '');
-    // No snapshots either: by default one begins a minute after the last, in the middle of a measurement.
+    // Disable snapshots too: by default one starts a minute after the last, which could be during a measurement.
     return { args: ['--bind', host, '--port', `${port}`, '--dir', directory, '--save', '', '--appendonly', 'no'] };
   },
 };
 
-/** As the Debian package has it; its manifest names what else it needs. */
+/** The path in the Debian package. The jar's manifest lists its dependencies. */
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar';
 
 const zookeeper: ComparedServer = {
@@ -115,7 +102,7 @@ const zookeeper: ComparedServer = {
   debianPackage: 'zookeeper',
   command: 'setData',
   nodes: 3,
-  // Every write is synced before it is answered, unless forceSync is off.
+  // ZooKeeper syncs every write before it responds, unless forceSync is off.
   durable: 'majority',
   portsPerNode: 3,
   createSettings({ index, addresses, directory }) {
@@ -125,11 +112,11 @@ const zookeeper: ComparedServer = {
     );
     const settings = [
       ...[`dataDir=${directory}`, `clientPortAddress=${host}`, `clientPort=${port}`, ...members],
-      // As in the example that comes with it.
+      // These values are from ZooKeeper's sample configuration.
       ...['tickTime=2000', 'initLimit=10', 'syncLimit=5'],
-      // By default it also listens on port 8080, and takes 60 connections.
+      // By default, ZooKeeper also listens on port 8080, and accepts only 60 connections.
       ...['admin.enableServer=false', 'maxClientCnxns=0'],
-      // Connections of the load rest while fewer commands are in flight than there are of them.
+      // Some connections are idle if there are more connections than commands in flight, and must not expire.
       `maxSessionTimeout=${ZOOKEEPER_SESSION_TIMEOUT_MS}`,
     ];
     return {
@@ -139,7 +126,7 @@ const zookeeper: ComparedServer = {
   },
 };
 
-/** Tells the nodes of RabbitMQ where the others are, as Erlang has it. */
+/** The Erlang port mapper daemon, through which RabbitMQ nodes find each other. */
 const epmd: ServerLaunchSpec = {
   id: 'epmd',
   name: 'epmd',
@@ -152,21 +139,21 @@ const epmd: ServerLaunchSpec = {
   },
 };
 
-/** As the Debian package has it. The one in /usr/sbin changes to another user. */
+/** The script's path in the Debian package. The wrapper in /usr/sbin would switch to another user. */
 const RABBITMQ_SERVER = '/usr/lib/rabbitmq/bin/rabbitmq-server';
-/** Who knows it can run any program in the nodes. */
+/** Random, because any process that knows the Erlang cookie can run arbitrary code in the nodes. */
 const RABBITMQ_COOKIE = randomBytes(16).toString('hex');
 
 const rabbitmq: ComparedServer = {
   id: 'rabbitmq',
   name: 'RabbitMQ',
   program: RABBITMQ_SERVER,
-  // A link into the folder of the version. `rabbitmqctl version` would leave an epmd behind that listens to everybody.
+  // The link's target contains the version. `rabbitmqctl version` would leave an epmd listening on all interfaces.
   versionCommand: ['readlink', '-e', RABBITMQ_SERVER],
   debianPackage: 'rabbitmq-server',
   command: 'publish',
   nodes: 3,
-  // A quorum queue confirms a message when it is synced on a majority.
+  // A quorum queue confirms a message once a majority has synced it.
   durable: 'majority',
   portsPerNode: 2,
   dependency: epmd,
@@ -187,17 +174,17 @@ const rabbitmq: ComparedServer = {
       },
       extraEnv: {
         HOME: directory,
-        // For every process of Erlang that a node starts, too: none leaves an epmd behind, or listens to everybody.
+        // Stops every Erlang process, including a node's helpers, from starting epmd or listening on all interfaces.
         ERL_FLAGS: `-start_epmd false -kernel inet_dist_use_interface {${host.replaceAll('.', ',')}}`,
         ...{ ERL_EPMD_ADDRESS: host, ERL_EPMD_PORT: port, ERL_CRASH_DUMP_SECONDS: '0' },
-        // The script becomes the node then, and does not wait for it.
+        // Makes the script exec the node instead of waiting for it as a child.
         RUNNING_UNDER_SYSTEMD: 'true',
         RABBITMQ_NODENAME: members[index] ?? '',
         RABBITMQ_DIST_PORT: `${parseAddress(peers).port}`,
         ...{ RABBITMQ_MNESIA_BASE: `${directory}/data`, RABBITMQ_LOG_BASE: `${directory}/log` },
         RABBITMQ_CONFIG_FILE: `${directory}/rabbitmq.conf`,
         RABBITMQ_ENABLED_PLUGINS_FILE: `${directory}/enabled_plugins`,
-        // Settings in /etc are for a server of the user. These are not there.
+        // Use paths that do not exist, because the settings in /etc belong to the user's own server.
         RABBITMQ_CONF_ENV_FILE: `${directory}/none`,
         RABBITMQ_CONFIG_FILES: `${directory}/none`,
         RABBITMQ_ADVANCED_CONFIG_FILE: `${directory}/none`,

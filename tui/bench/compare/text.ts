@@ -1,4 +1,4 @@
-/** What a comparison found as tables for people, in 80 columns. */
+/** Formats the results of `bench compare` as human-readable tables of 80 columns. */
 import { formatTable } from '../../words/table.js';
 import type { ComparisonResult } from '../figures.js';
 import { formatErrorCounts, roundForDisplay } from '../figures.js';
@@ -8,10 +8,10 @@ const DURABILITY_LABELS: Readonly<Record<ServerDurability, string>> = {
   majority: 'on the disks of a majority',
   memory: 'in memory only',
 };
-/** From this part of a core on, the load process may be what holds a server back. */
+/** If the load generator uses at least this share of a core, it may be the bottleneck. */
 const BOTTLENECK_CORE_SHARE = 0.9;
 
-/** The figures of a comparison, at least one: what was measured, then what each server is, and what must not be overlooked. */
+/** Formats a table of measurements, a table of servers, and any warnings. `results` must not be empty. */
 export function formatComparison(results: readonly ComparisonResult[]): string {
   const [{ size, seconds }] = results as [ComparisonResult];
   const clients = Math.max(...results.map((result) => result.clients));

@@ -1,15 +1,13 @@
-/** Servers that are measured in turns, so that whatever else the machine does slows all of them alike. The medians of their runs count. */
+/** Measures servers in interleaved runs, so that background noise affects all equally, and takes the medians. */
 import { type ComparisonResult, type LoadResult, median, roundTo } from '../figures.js';
 
-/** Who takes part. */
 export interface Contender extends Pick<ComparisonResult, 'version' | 'command' | 'nodes' | 'durable'> {
-  /** As people write it. */
   readonly name: string;
-  /** One turn: `tell` hears the figures of each depth. @throws ConcordError */
+  /** Performs one run, with a result for each number of commands in flight. @throws ConcordError */
   measure(onResult: (result: LoadResult) => void): Promise<void>;
 }
 
-/** Lets all have so many turns, one after the other. When a turn fails, `runs` has what was measured before. @throws ConcordError */
+/** Measures every contender once per round. If a run fails, `runs` keeps the earlier results. @throws ConcordError */
 export async function runInterleaved(
   contenders: readonly Contender[],
   rounds: number,
@@ -24,11 +22,10 @@ export async function runInterleaved(
   }
 }
 
-/** What was measured. */
 export class ComparisonRuns {
   readonly #runs = new Map<number, Map<Contender, LoadResult[]>>();
 
-  /** Adds a run. One that was interrupted does not count. */
+  /** Ignores a run that was interrupted. */
   add(contender: Contender, result: LoadResult): void {
     if (result.interrupted) return;
     const atDepth = this.#runs.get(result.in_flight) ?? new Map<Contender, LoadResult[]>();
@@ -36,7 +33,7 @@ export class ComparisonRuns {
     atDepth.set(contender, [...(atDepth.get(contender) ?? []), result]);
   }
 
-  /** Medians, depth by depth, the servers in the order of their turns. */
+  /** Returns the medians, grouped by number of commands in flight, with the servers in run order. */
   medians(): ComparisonResult[] {
     return [...this.#runs.values()].flatMap((atDepth) =>
       [...atDepth].map(([contender, runs]) => summarizeRuns(contender, runs)),

@@ -1,24 +1,24 @@
-/** What the load needs of a connection to another server. */
+/** The interface and shared helpers of the drivers that write to the comparison servers. */
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../protocol/address.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { Deferred } from '../../control-flow.js';
 
-/** A connection that writes the same value again and again. Several writes may be under way. */
+/** A connection that repeatedly writes the same value. Several writes can be in flight. */
 export interface ServerWriter {
-  /** Writes it under this key, of plain letters. Resolves when the server has acknowledged it. @throws ConcordError */
+  /** Writes the value under an ASCII key, and resolves when the server acknowledges it. @throws ConcordError */
   write(key: string): Promise<void>;
-  /** Makes a key, where a server writes only what there is. @throws ConcordError */
+  /** Creates a key, for a server that can write only to existing keys. @throws ConcordError */
   createKey?(key: string): Promise<void>;
-  /** Takes out all that was written, where a server keeps every write beside the others. @throws ConcordError */
+  /** Removes all written data, for a server that appends instead of overwriting. @throws ConcordError */
   purge?(): Promise<void>;
-  /** Removes what the writes went to, where that is more than keys. @throws ConcordError */
+  /** Deletes the destination of the writes, such as a queue. @throws ConcordError */
   cleanUp?(): Promise<void>;
   close(): void;
 }
 
-/** Connects to a server. @throws ConcordError UNREACHABLE */
+/** @throws ConcordError UNREACHABLE */
 export function connectToServer(name: string, address: string): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket = connect(parseAddress(address));
@@ -28,7 +28,7 @@ export function connectToServer(name: string, address: string): Promise<Socket> 
   });
 }
 
-/** Sends what is written in one turn together. */
+/** Coalesces all writes of one event loop tick into one socket write. */
 export function writeCoalesced(socket: Socket, bytes: Buffer): void {
   if (socket.writableCorked === 0) {
     socket.cork();
@@ -37,12 +37,10 @@ export function writeCoalesced(socket: Socket, bytes: Buffer): void {
   socket.write(bytes);
 }
 
-/** The server cannot be reached, or the connection to it was lost. */
 export function connectionError(name: string, address: string, reason = 'the connection was closed'): ConcordError {
   return new ConcordError('UNREACHABLE', `${name} at ${address}: ${reason}`);
 }
 
-/** The server has answered, and not done the write. */
 export function writeRejectedError(name: string, response: string): ConcordError {
   return new ConcordError('INVALID', `${name} rejected a write: ${response}`);
 }
@@ -51,7 +49,7 @@ const ELECTION_TIMEOUT_MS = 30_000;
 const PROBE_TIMEOUT_MS = 5000;
 const POLL_INTERVAL_MS = 50;
 
-/** The node that leads: the others would only pass writes on to it. A look that fails counts as no. @throws ConcordError UNREACHABLE */
+/** Finds the leader, to avoid forwarding. A failed probe counts as a follower. @throws ConcordError UNREACHABLE */
 export async function findServerLeader(
   name: string,
   addresses: readonly string[],
@@ -78,12 +76,12 @@ export class OrderedRequests {
     });
   }
 
-  /** Resolves with the answer to the request that is sent now. */
+  /** Registers a request that has just been sent, and resolves when its response arrives. */
   add(): Promise<void> {
     return new Promise((resolve, reject) => this.#pending.push({ resolve, reject }));
   }
 
-  /** The next answer has come; `refused`: it is no acknowledgement. */
+  /** Settles the oldest pending request. `error` is null if the server acknowledged it. */
   settleNext(error: ConcordError | null): void {
     const pending = this.#pending.shift();
     if (error === null) pending?.resolve();

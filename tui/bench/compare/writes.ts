@@ -1,4 +1,4 @@
-/** The load on another server: writes of a value under many keys, by connections that share them. */
+/** The workload for a comparison server: several connections write one value to a shared set of keys. */
 import { ConcordError } from '../../../protocol/errors.js';
 import { messagesBeforeDrain } from '../loads.js';
 import type { MonitoredCluster } from '../measure.js';
@@ -11,11 +11,10 @@ import type { OtherServerId } from './servers.js';
 import type { ServerWriter } from './writer.js';
 import { connectZookeeper, findZookeeperLeader } from './zookeeper.js';
 
-/** Keys that are written in turn, fewer of large values: a server keeps all of them in memory. */
+/** Keys are written round-robin. Large values use fewer keys, because the server keeps all values in memory. */
 const KEYS_MAX = 1000;
 const BYTES_MAX = 64 << 20;
 
-/** To which of its nodes the load connects, and how. */
 const DRIVERS = {
   etcd: { chooseNode: findEtcdLeader, connect: connectEtcd },
   rabbitmq: { chooseNode: declareRabbitmqQueue, connect: connectRabbitmq },
@@ -23,14 +22,14 @@ const DRIVERS = {
   zookeeper: { chooseNode: findZookeeperLeader, connect: connectZookeeper },
 };
 
-/** Takes the place of a cluster. Other servers are asked nothing about themselves: what they use is measured at their processes. */
+/** A stub cluster for comparison servers, whose resource usage is read from their processes and never queried. */
 export const STUB_CLUSTER: MonitoredCluster['cluster'] = {
   members: [],
   admin: () => Promise.reject(new ConcordError('UNKNOWN_COMMAND')),
   leaderOf: () => '',
 };
 
-/** Connects so many times to a server whose nodes listen there. @throws ConcordError UNREACHABLE */
+/** Opens `clients` connections to the server's leader or only node. @throws ConcordError UNREACHABLE */
 export async function connectWriters(
   server: OtherServerId,
   addresses: readonly string[],
@@ -41,14 +40,12 @@ export async function connectWriters(
   return Promise.all(Array.from({ length: clients }, () => connect(address, size)));
 }
 
-/** Writes by these connections. */
 export class WriteWorkload implements Workload {
   readonly group = '';
   readonly calls_max: number;
   readonly #keys: readonly string[];
   readonly #writers: readonly ServerWriter[];
   readonly #calls: readonly (() => Promise<void>)[];
-  /** What the server said, when it takes no more writes. */
   #fatalError: ConcordError | null = null;
 
   constructor(writers: readonly ServerWriter[], size: number) {

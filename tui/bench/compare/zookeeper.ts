@@ -1,7 +1,4 @@
-/**
- * Writes to ZooKeeper: frames with their length in front, of which zookeeper.jute in its source has the fields. Numbers are big-endian,
- * texts and bytes have their length before them.
- */
+/** Writes to ZooKeeper as its `zookeeper.jute` defines: big-endian, with length-prefixed frames, strings and bytes. */
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { parseAddress } from '../../../protocol/address.js';
@@ -22,14 +19,13 @@ const SET_DATA = 5;
 const OK = 0;
 const NODE_EXISTS = -110;
 const PASSWORD_BYTES = 16;
-/** Everybody may do everything. */
 const OPEN_ACL = Buffer.concat([int32(1), int32(31), lengthPrefixed('world'), lengthPrefixed('anyone')]);
 const ANY_VERSION = int32(-1);
 const PERSISTENT = int32(0);
-/** Where the outcome stands in an answer, behind the number of the request and that of the transaction. */
+/** Offset of the error code in a response, after the request ID and the transaction ID. */
 const ERROR_CODE_OFFSET = 12;
 
-/** The node that leads, which it says when it is asked `srvr`. @throws ConcordError UNREACHABLE */
+/** Finds the leader by sending `srvr` to each node. @throws ConcordError UNREACHABLE */
 export function findZookeeperLeader(addresses: readonly string[]): Promise<string> {
   return findServerLeader(NAME, addresses, async (address, signal) => {
     const socket = connect({ ...parseAddress(address), signal });
@@ -38,7 +34,7 @@ export function findZookeeperLeader(addresses: readonly string[]): Promise<strin
   });
 }
 
-/** Opens a session on a node. @throws ConcordError UNREACHABLE */
+/** Opens a session on a ZooKeeper node. @throws ConcordError UNREACHABLE */
 export async function connectZookeeper(address: string, size: number): Promise<ServerWriter> {
   const writer = new ZookeeperWriter(await connectToServer(NAME, address), address, size);
   await writer.open();
@@ -52,7 +48,6 @@ class ZookeeperWriter implements ServerWriter {
   readonly #pending: OrderedRequests;
   #isOpen = false;
   #lastRequestId = 0;
-  /** What has come of answers that are not complete. */
   #partialFrame: Buffer = Buffer.alloc(0);
 
   constructor(socket: Socket, address: string, size: number) {
@@ -63,7 +58,7 @@ class ZookeeperWriter implements ServerWriter {
     this.#pending = new OrderedRequests(socket, NAME, address);
   }
 
-  /** Asks for a new session: without a number, a password or anything seen before. */
+  /** Requests a new session, by sending zeros as the last seen transaction ID, the session ID and the password. */
   open(): Promise<void> {
     const zeroId = Buffer.alloc(8);
     const password = lengthPrefixed('\0'.repeat(PASSWORD_BYTES));
@@ -105,7 +100,7 @@ class ZookeeperWriter implements ServerWriter {
   }
 
   #onResponse(response: Buffer): void {
-    // The first answer is that to the session, and has no outcome: one that is refused is closed.
+    // The first response is the session handshake, which has no error code. A rejected session is just disconnected.
     const code = this.#isOpen ? response.readInt32BE(ERROR_CODE_OFFSET) : OK;
     this.#isOpen = true;
     const isSuccess = code === OK || code === NODE_EXISTS;

@@ -1,60 +1,58 @@
 /**
- * The deputy renews the sessions of a program while its event loop is busy: a program that computes is alive. It runs in a thread (in-thread.ts) that gets
- * it as text, so this function uses nothing but its arguments.
+ * The logic of the keepalive thread, which renews sessions while the application's event loop is blocked. The thread
+ * receives `createRenewer` as source text, so that function must use nothing but its arguments.
  */
 import type { Network, Scheduler, SocketHandlers, Timer, TrustSettings } from '../../../env.js';
 
-/** A way to a member of the cluster: an address, and the frame with the `hello` for it. */
+/** An address through which a member can be reached, and the encoded `hello` frame to send there. */
 export interface KeepaliveRoute {
   readonly address: string;
   readonly hello: Uint8Array;
 }
 
-/** A session to be renewed. */
 export interface KeepaliveSession {
   readonly ttl_ms: number;
   /**
-   * Two times, in memory that the loop and its deputy share: when each of them sent its last keepalive that the cluster has answered. In microseconds, by the
-   * clock of the deputy.
+   * Shared memory with the send times of the last acknowledged keepalives of the event loop (index 0) and the keepalive
+   * thread (index 1). In microseconds, by the keepalive thread's clock.
    */
   readonly renewed: BigInt64Array<SharedArrayBuffer>;
-  /** First the member that most likely leads. */
+  /** The routes to the members, with the most likely leader first. */
   readonly ways: readonly KeepaliveRoute[];
-  /** By what the nodes are known, where they show certificates. */
+  /** How to verify the nodes' TLS certificates, or null without TLS. */
   readonly trust: TrustSettings | null;
-  /** The frame with the `keepalive`, and the frame by which the leader answers that the session lives. */
+  /** `question` is the encoded `keepalive` frame. `yes` is the leader's response frame if the session is alive. */
   readonly question: Uint8Array;
   readonly yes: Uint8Array;
 }
 
-/** The deputy of one client. */
+/** One client's handle to the keepalive thread. */
 export interface KeepaliveThread {
-  /** The clock of the deputy, ms. It goes on while the machine sleeps. */
+  /** The keepalive thread's clock, in ms. It keeps advancing while the machine sleeps. */
   now(): number;
-  /** Renews this session from now on; null: none. */
+  /** Sets the session to renew from now on. null stops the renewal. */
   keep(session: KeepaliveSession | null): void;
 }
 
-/** The same for many clients: each has a number. */
+/** Sets the session that the keepalive thread renews for one client. null stops the renewal. */
 export type SessionRenewer = (clientNumber: number, session: KeepaliveSession | null) => void;
 
-/** What the thread gives the deputy: a clock that goes on while the machine sleeps, timers, and sockets. */
+/** The renewer's timers, sockets and clock. The clock must keep advancing while the machine sleeps. */
 export interface RenewerEnvironment {
   readonly scheduler: Pick<Scheduler, 'now' | 'after'>;
   readonly network: Pick<Network, 'connect'>;
 }
 
 export function createRenewer({ scheduler, network }: RenewerEnvironment): SessionRenewer {
-  /** The deputy steps in when a session was not renewed for this part of its TTL. A loop that is free renews it after every third. */
+  /** The thread takes over after this fraction of the TTL. An unblocked event loop renews after a third of the TTL. */
   const TAKEOVER_TTL_FRACTION = 1 / 2;
-  /** It asks again after this part of the TTL, until it is answered. */
   const RETRY_TTL_FRACTION = 1 / 10;
 
   interface Renewal {
     session: KeepaliveSession;
-    /** Keepalives in a row without an answer. */
+    /** Consecutive keepalives without a response. */
     missedResponses: number;
-    /** The way on which the last keepalive was answered; at first the first of all ways. */
+    /** The route of the last successful keepalive, or initially the first route. */
     bestRoute: KeepaliveRoute | undefined;
     timer: Timer | undefined;
   }
@@ -70,7 +68,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     );
   }
 
-  /** Asks the member that most likely leads; if that does not answer, the next time all members. */
+  /** Sends a keepalive to the most likely leader, or to all members if the previous keepalive got no response. */
   function sendKeepalives(renewal: Renewal): void {
     const { bestRoute, session } = renewal;
     const routes = renewal.missedResponses++ === 0 && bestRoute !== undefined ? [bestRoute] : session.ways;
@@ -79,13 +77,12 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
 
   function sendKeepalive(renewal: Renewal, route: KeepaliveRoute): void {
     const { question, yes, renewed, ttl_ms, trust } = renewal.session;
-    /** When the keepalive was sent; 0 before. */
     let sent_ms = 0;
     let received = Buffer.alloc(0);
     const handlers: SocketHandlers = {
       open(secret) {
         const hello = Buffer.from(route.hello);
-        // The hello has the first secret. All secrets of a user have the same length, so the frame stays valid.
+        // The hello contains the first secret. All of a user's secrets have the same length, so one can overwrite it.
         const offset = hello.lastIndexOf(trust?.secrets?.[0]?.text ?? '');
         if (secret !== undefined && offset < 0) socket.destroy();
         else {
@@ -98,7 +95,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
         for (let end = 0; received.length >= 4; received = received.subarray(end)) {
           end = 4 + received.readUInt32BE(0);
           if (received.length < end) return;
-          // Only after the first frame, the welcome: a node that leads to another one does not pass on what came before it.
+          // Wait for the welcome (the first frame), because a relaying node does not forward earlier data.
           if (sent_ms === 0) {
             sent_ms = scheduler.now();
             socket.write(Buffer.from(question));

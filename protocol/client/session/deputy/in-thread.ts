@@ -1,4 +1,4 @@
-/** The program of the thread in which deputies run: the deputy, with the clock, timers and sockets of Node. */
+/** The program of the keepalive thread: runs the session renewer with the clock, timers and sockets of Node.js. */
 import type dnsModule from 'node:dns';
 import type netModule from 'node:net';
 import type osModule from 'node:os';
@@ -7,10 +7,9 @@ import { createResolver } from '../../../resolver.js';
 import { anchorPem, createDialer, type Dial } from '../../../tls/dialer.js';
 import { createRenewer, type KeepaliveSession, type SessionRenewer } from './deputy.js';
 
-/** A message to the thread: the session that a client with this number wants renewed, or null. */
+/** A message to the keepalive thread: the session to renew for a client, or null to stop renewing. */
 export type KeepaliveMessage = readonly [clientNumber: number, session: KeepaliveSession | null];
 
-/** What the program of the thread imports for `begin`. */
 interface ThreadImports {
   readonly net: typeof netModule;
   readonly dns: typeof dnsModule;
@@ -21,12 +20,12 @@ interface ThreadImports {
   readonly port: MessagePort;
 }
 
-/** The thread gets this function as text, so it uses nothing but its arguments. */
+/** The keepalive thread receives this function as source text, so it must use nothing but its arguments. */
 function threadMain(
   makeRenewer: typeof createRenewer,
   { net, dns, createResolver, dial, os, process, port }: ThreadImports,
 ): void {
-  /** The same as `machineTime` in clock.ts. */
+  /** A copy of `machineUptimeMs`, which this function cannot import. */
   const now = () =>
     process.platform === 'linux' ? os.uptime() * 1000 : Number(process.hrtime.bigint() / 1000n) / 1000;
   const after = (delay_ms: number, task: () => void) => {
@@ -81,7 +80,7 @@ function threadMain(
     },
   });
   port.on('message', ([clientNumber, session]: KeepaliveMessage) => {
-    // When a keepalive is due, half a TTL is left, which can be less than a slow resolver takes.
+    // Resolve host names in advance: a keepalive is due with half a TTL left, and slow DNS can take longer.
     for (const { address } of session?.ways ?? []) {
       const { host } = parseAddress(address);
       if (net.isIP(host) === 0) resolver.prefetch(host);
@@ -90,7 +89,7 @@ function threadMain(
   });
 }
 
-/** The program of the thread, an ES module that needs nothing but Node. */
+/** Returns the keepalive thread's source text: an ES module that imports only Node.js built-ins. */
 export function programOfThread(): string {
   return [
     "import { createHash, X509Certificate } from 'node:crypto';",

@@ -1,4 +1,4 @@
-/** What the event loop tells the deputy about its session, and what it learns from it. */
+/** Passes the session and its routes from the event loop to the keepalive thread, and reads back its renewals. */
 import type { Timer } from '../../../env.js';
 import { FrameWriter } from '../../../frame.js';
 import { COORDINATION_GROUP } from '../../../groups.js';
@@ -7,27 +7,26 @@ import { addMessage } from '../../../wire.js';
 import type { Queries } from '../ask.js';
 import type { KeepaliveRoute, KeepaliveSession, KeepaliveThread } from './deputy.js';
 
-/** The clocks of the loop and the deputy advance in steps of this length, ms. To be safe, a keepalive of the deputy counts as sent one step earlier. */
+/** The clocks' resolution. To be safe, a keepalive from the keepalive thread counts as sent this much earlier. */
 const CLOCK_RESOLUTION_MS = 10;
-/** Correlation id of the deputy: each of its connections carries a single question. */
+/** A constant id is enough, because each connection of the keepalive thread carries only one request. */
 const CORRELATION_ID = 1;
-/** Minimum interval between two reads of the secret for the deputy, ms. */
 const SECRET_REFRESH_INTERVAL_MS = 10_000;
 
 export class KeepaliveBridge {
   readonly #thread: KeepaliveThread | undefined;
   readonly #queries: Queries;
   readonly #ttl_ms: number;
-  /** The program was given something that it would lose with the session. */
+  /** True once the application has requested a message, lock or permit, which it would lose with the session. */
   #isActive = false;
   #session = 0;
   #renewalTimes: KeepaliveSession['renewed'] | undefined;
-  /** How far the clock of the deputy is ahead of that of the loop, ms. */
+  /** How far the keepalive thread's clock is ahead of the event loop's clock. */
   #clockOffset_ms = 0;
   #secretRefreshed_ms = 0;
   #secretRefresh: Timer | undefined;
 
-  /** Without a `deputy` only the loop renews the session. */
+  /** Without a `thread`, only the event loop renews the session. */
   constructor(thread: KeepaliveThread | undefined, queries: Queries, ttl_ms: number) {
     this.#thread = thread;
     this.#queries = queries;
@@ -35,7 +34,7 @@ export class KeepaliveBridge {
     queries.links.watch(this);
   }
 
-  /** When the deputy sent its last keepalive that was answered, by the clock of the loop, ms. */
+  /** When the keepalive thread sent its last acknowledged keepalive, by the event loop's clock. */
   get threadRenewed_ms(): number {
     const sent_us = this.#renewalTimes === undefined ? 0n : Atomics.load(this.#renewalTimes, 1);
     return sent_us === 0n
@@ -43,7 +42,7 @@ export class KeepaliveBridge {
       : Number(sent_us) / 1000 - this.#clockOffset_ms - CLOCK_RESOLUTION_MS;
   }
 
-  /** The program is going to be given something that it would lose with the session: from now on the deputy renews it. */
+  /** Enables the keepalive thread. Called before the application acquires a message, lock or permit. */
   activate(): void {
     if (this.#isActive || this.#thread === undefined) return;
     this.#isActive = true;
@@ -51,7 +50,7 @@ export class KeepaliveBridge {
     this.#refreshSecret(this.#queries.timers.now());
   }
 
-  /** A session was opened. `sent_ms`: when that was asked for. */
+  /** `sent_ms` is when the request that opened the session was sent. */
   beginSession(session: number, sent_ms: number): void {
     if (this.#thread === undefined) return;
     this.#session = session;
@@ -62,14 +61,14 @@ export class KeepaliveBridge {
     this.#updateThread();
   }
 
-  /** The loop has renewed the session by a keepalive that it sent at `sent_ms`. */
+  /** Records that the event loop renewed the session with a keepalive that it sent at `sent_ms`. */
   recordRenewal(sent_ms: number): void {
     if (this.#renewalTimes !== undefined)
       Atomics.store(this.#renewalTimes, 0, BigInt(Math.floor((sent_ms + this.#clockOffset_ms) * 1000)));
     this.#refreshSecret(sent_ms);
   }
 
-  /** The loop's connections outlive a change of CA, but the deputy connects anew each time and needs the new secret. */
+  /** Open connections survive a CA change, but the keepalive thread always reconnects and needs the new secret. */
   #refreshSecret(now_ms: number): void {
     if (
       !this.#isActive ||
@@ -90,7 +89,6 @@ export class KeepaliveBridge {
     if (group === COORDINATION_GROUP) this.#updateThread();
   }
 
-  /** The session has ended, or is not renewed any more. */
   endSession(): void {
     if (this.#renewalTimes === undefined) return;
     this.#renewalTimes = undefined;
@@ -114,7 +112,7 @@ export class KeepaliveBridge {
   }
 }
 
-/** The frame with `message`, in memory of its own: a message to a thread carries all memory behind its bytes. */
+/** Encodes `message` into its own buffer, because posting a view to a thread copies the whole underlying buffer. */
 function encodeFrame(message: Message): Uint8Array {
   const writer = new FrameWriter();
   addMessage(writer, message);

@@ -1,7 +1,4 @@
-/**
- * The program of the thread for deputies, as text. The build writes the text itself into the compiled module (.ci/build.mjs): bundlers change the source of
- * functions.
- */
+/** The keepalive thread's source. The build inlines it as a literal, because bundlers rewrite function source. */
 import { programOfThread } from './in-thread.js';
 
 export const PROGRAM: string = programOfThread();

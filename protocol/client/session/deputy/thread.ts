@@ -1,4 +1,4 @@
-/** The thread of this process in which the deputies of its clients run. */
+/** Starts the keepalive thread, a worker thread that all clients of this process share. */
 import { URL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { machineUptimeMs } from '../../../clock.js';
@@ -8,11 +8,11 @@ import { PROGRAM } from './text.js';
 
 const { emitWarning } = process;
 
-/** One thread for all clients; null when it could not be started, or has failed. */
+/** undefined until the thread is needed. null if it could not be started or has failed. */
 let thread: Worker | null | undefined;
 let clientCount = 0;
 
-/** A deputy for one more client. The thread starts when the first session has to be renewed. */
+/** Returns a new client's handle to the keepalive thread. The thread starts when a session first needs renewal. */
 export function createKeepaliveHandle(): KeepaliveThread {
   const clientNumber = ++clientCount;
   return {
@@ -24,7 +24,7 @@ export function createKeepaliveHandle(): KeepaliveThread {
   };
 }
 
-/** The thread needs neither the options of Node with which this program was started nor its environment. */
+/** The keepalive thread needs neither the application's Node.js options nor its environment variables. */
 function startThread(): Worker | null {
   try {
     const url = new URL(`data:text/javascript,${encodeURIComponent(PROGRAM)}`);
@@ -33,7 +33,7 @@ function startThread(): Worker | null {
       thread = null;
       warnUnavailable(error);
     });
-    // The thread alone does not keep the program from ending.
+    // The keepalive thread must not keep the process alive.
     worker.unref();
     return worker;
   } catch (error) {
