@@ -27,7 +27,9 @@ export function checkMutations(root: string, mutations: readonly Mutation[]): st
   for (const { name, edits, test } of mutations) {
     if (test !== undefined) {
       const path = join(root, test.file);
-      const count = existsSync(path) ? countOccurrences(readFileSync(path, 'utf8'), `'${test.title}'`) : 0;
+      // The formatter uses double quotes for a title that contains an apostrophe.
+      const literal = test.title.includes("'") ? `"${test.title}"` : `'${test.title}'`;
+      const count = existsSync(path) ? countOccurrences(readFileSync(path, 'utf8'), literal) : 0;
       if (count !== 1) problems.push(`${name}: ${test.file} has ${count} tests titled '${test.title}', expected 1`);
     }
     try {

@@ -16,7 +16,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A stopping node exits as soon as its own cache is flushed, so a slower node has no majority to flush its acknowledged writes.',
     work: 'caches',
     source: 'a past Concord bug',
-    edits: [{ file: 'node/cache/node-cache.ts', before: '() => !keeping.mayStop()', after: '() => false' }],
+    edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
   },
   {
     name: 'backup-waits-for-the-end-of-the-session',
@@ -27,7 +27,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/cache/unheard.ts',
-        before: '      else if (!this.#owners.has(owner)) this.#save(owner);\n',
+        before: '      else if (!this.#handledOwners.has(owner)) this.#flushOwner(owner);\n',
         after: '',
       },
     ],
@@ -38,39 +38,47 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       "A flush that was in flight when its cache died is applied after the backup replica's newer write and replaces it, so the row has an older value.",
     test: {
       file: 'test/unit/lines-saved.test.ts',
-      title: 'keeps that also when nothing else comes of the owner',
+      title: 'keeps the saved value if the owner relinquishes the cache line with an older version',
     },
     source: "Concord's cache model",
     edits: [
-      { file: LINES, before: 'versionIn(record) > (this.state.saved.get(key) ?? 0)', after: 'versionIn(record) > 0' },
+      {
+        file: LINES,
+        before: 'versionOf(record) > (this.#directory.savedVersions.get(key) ?? 0);',
+        after: 'versionOf(record) > 0;',
+      },
     ],
   },
   {
     name: 'memory-of-a-minority',
     description:
       'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
-    test: directedTest('when the nodes end one after the other, and are written to until the last has gone'),
+    test: directedTest('keeps all writes if the nodes stop one by one while writes continue'),
     source: 'analysis of a shutdown of all nodes',
-    edits: [{ file: BACKUP_REPLICATION, before: 'isWritable && up.includes(id)', after: 'up.includes(id)' }],
+    edits: [
+      { file: BACKUP_REPLICATION, before: 'hasQuorum && available.includes(id)', after: 'available.includes(id)' },
+    ],
   },
   {
     name: 'backup-not-sealed',
     description:
       "A backup replica still accepts writes from an owner after reporting that owner's final writes, so the new writes are acknowledged and lost.",
-    test: directedTest('when it writes on after its session has ended, and its backup has answered for it'),
+    test: directedTest(
+      "acknowledges no further write after the owner's session has expired and the backup replica has reported its copies",
+    ),
     source: "Concord's cache model",
-    edits: [{ file: BACKUPS, before: 'this.#sealed.has(owner) || ', after: '' }],
+    edits: [{ file: BACKUPS, before: 'this.#sealedOwners.has(owner) || ', after: '' }],
   },
   {
     name: 'cache-write-told-early',
     description: 'A write is acknowledged while only one cache has it, so it is lost if that node dies.',
-    test: directedTest('and readers are not told before what would be lost with it'),
+    test: directedTest('does not show readers a write that is not replicated yet'),
     source: "Concord's cache model",
     edits: [
       {
         file: CONTROLLER,
-        before: 'const safe = Math.max(line.flushed, line.kept);',
-        after: 'const safe = line.newest.version;',
+        before: 'const safeVersion = Math.max(line.flushedVersion, line.backupVersion);',
+        after: 'const safeVersion = line.newest.version;',
       },
     ],
   },
@@ -78,7 +86,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'cache-hit-tells-unsafe-write',
     description:
       'A cache hit returns a write that only this cache has, so the next reader sees the previous value if the node dies.',
-    test: directedTest('and readers are not told before what would be lost with it'),
+    test: directedTest('does not show readers a write that is not replicated yet'),
     source: "Concord's cache model",
     edits: [
       {
@@ -94,10 +102,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
     test: {
       file: 'test/unit/cache-controller.test.ts',
-      title: 'does not tell what was granted for readers who were turned away to those who came after them',
+      title: 'does not serve later readers from a grant that was requested for rejected readers',
     },
     source: 'a past Concord bug',
-    edits: [{ file: CONTROLLER, before: '    line.askedFor = 0;\n', after: '' }],
+    edits: [{ file: CONTROLLER, before: '    line.readsBeforeTake = 0;\n', after: '' }],
   },
   {
     name: 'line-given-without-its-value',
@@ -107,8 +115,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONTROLLER,
-        before: 'const record = line.newest.version > line.flushed ?',
-        after: "const record = keep === 'E' && line.newest.version > line.flushed ?",
+        before: 'const record = line.newest.version > line.flushedVersion ?',
+        after: "const record = keep === 'E' && line.newest.version > line.flushedVersion ?",
       },
     ],
   },
@@ -120,8 +128,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LINES,
-        before: '        this.recall(key, line, session, asked, at, effects);\n        break;\n',
-        after: '        this.recall(key, line, session, asked, at, effects);\n',
+        before: '        this.#sendRecalls(key, line, session, request, at, effects);\n        break;\n',
+        after: '        this.#sendRecalls(key, line, session, request, at, effects);\n',
       },
     ],
   },
@@ -142,8 +150,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONTROLLER,
-        before: "(line.asked === '' && grant !== line.grant)",
-        after: 'grant !== line.grant',
+        before: "|| (line.takeMode === '' && grant !== line.grant))",
+        after: '|| grant !== line.grant)',
       },
     ],
   },
@@ -154,12 +162,12 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: HOST,
-        before: 'return this.#session.sure(now_ms) ? this.controller.hit(key, now_ms) : undefined;',
-        after: 'return this.controller.hit(key, now_ms);',
+        before: 'return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;',
+        after: 'return this.controller.tryHit(key, now_ms);',
       },
       {
         file: CONTROLLER,
-        before: 'now_ms >= line.safe.until_ms || !this.#sure)',
+        before: 'now_ms >= line.safe.until_ms || !this.#hasLease)',
         after: 'now_ms >= line.safe.until_ms)',
       },
     ],
@@ -172,8 +180,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/sessions.ts',
-        before: 'if (!isKnown || !this.isCacheOfOther(id, by))',
-        after: 'if (!isKnown || id > 0)',
+        before: 'if (!canDefer || !this.shouldDeferClose(id, by))',
+        after: 'if (!canDefer || id > 0)',
       },
     ],
   },
@@ -185,14 +193,14 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONTROLLER,
-        before: '  unsure(): void {\n    this.#sure = false;\n',
-        after: `  unsure(): void {
-    this.#sure = false;
+        before: '  onLeaseUncertain(): void {\n    this.#hasLease = false;\n',
+        after: `  onLeaseUncertain(): void {
+    this.#hasLease = false;
     for (const line of this.#lines.values()) {
       if (line.state === 'I') continue;
-      this.#actions.push({ do: 'give', key: line.key, grant: line.grant, keep: 'I', backup: 0, record: null });
-      this.#forget(line);
-      this.#move(line, 'I', 'end', 0);
+      this.#actions.push({ kind: 'give', key: line.key, grant: line.grant, keep: 'I', backup: 0, record: null });
+      this.#untrack(line);
+      this.#transition(line, 'I', 'end', 0);
     }
 `,
       },
@@ -209,9 +217,9 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'old-record-written',
     description:
       "A backup replica's record of a dead owner's write is stored although the row is newer, which undoes acknowledged writes.",
-    test: directedTest('when the log has more than its backup'),
+    test: directedTest('keeps a write that reached the Raft log but not the backup replica'),
     source: "Concord's cache model",
-    edits: [{ file: LINES, before: ' || versionIn(record) <= this.entries.versionOf(key)', after: '' }],
+    edits: [{ file: LINES, before: ' || versionOf(record) <= this.#keys.versionOf(key)', after: '' }],
   },
   {
     name: 'cache-write-done-again',
@@ -220,8 +228,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/cache/writers.ts',
-        before: 'const known = writer.writes.get(number);',
-        after: 'const known = number === 0 ? writer.writes.get(number) : undefined;',
+        before: 'const entry = writer.writes.get(number);',
+        after: 'const entry = number === 0 ? writer.writes.get(number) : undefined;',
       },
     ],
   },
@@ -233,8 +241,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/cache/remote.ts',
-        before: '{ effect: true, once: true,',
-        after: '{ effect: true, once: false,',
+        before: '{ hasEffect: true, atMostOnce: true,',
+        after: '{ hasEffect: true, atMostOnce: false,',
       },
     ],
   },
@@ -242,23 +250,27 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'last-record-kept',
     description:
       'A backup replica keeps the write that arrived last instead of the newest one, although frames can be reordered.',
-    test: directedTest('when writes overtake each other on their way to its backup'),
+    test: directedTest('keeps the latest write if writes are reordered on the way to the backup replica'),
     source: "Concord's cache model",
-    edits: [{ file: BACKUPS, before: 'known.version >= record.version', after: 'known.version === record.version' }],
+    edits: [
+      { file: BACKUPS, before: 'existing.version >= record.version', after: 'existing.version === record.version' },
+    ],
   },
   {
     name: 'former-backup-counts',
     description:
       "The former backup replica's acknowledgement still counts while the row is switched to a new one, so its writes are not recovered if the owner dies.",
-    test: directedTest('when it goes back to a backup while its shard is told of another one'),
+    test: directedTest(
+      'does not acknowledge writes if the owner returns to its old backup replica while a new one is being registered',
+    ),
     source: "Concord's cache model",
-    edits: [{ file: CONTROLLER, before: '    if (!isBacked) line.backup = 0;\n', after: '' }],
+    edits: [{ file: CONTROLLER, before: '    if (!hasBackup) line.backup = 0;\n', after: '' }],
   },
   {
     name: 'records-of-a-former-life-taken',
     description:
       'A restarted node accepts backup writes that were addressed to its previous session, which no row refers to any more.',
-    test: directedTest('when its backup was started again, and has nothing of what it kept before'),
+    test: directedTest('does not acknowledge a write if the backup replica has restarted and lost its earlier copies'),
     source: "Concord's cache model",
     edits: [{ file: BACKUP_REPLICATION, before: 'backup !== this.#host.session.id || ', after: '' }],
   },
@@ -266,15 +278,17 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-beyond-its-session',
     description:
       'A backup replica accepts writes although its own session may have ended, in which case shards no longer recover writes from it.',
-    test: directedTest('when the session of its backup has ended, and it does not know'),
+    test: directedTest(
+      "does not acknowledge a write if the backup replica's session has expired without the owner's knowledge",
+    ),
     source: "Concord's cache model",
-    edits: [{ file: BACKUP_REPLICATION, before: ' || !this.#host.isSure()) return;', after: ') return;' }],
+    edits: [{ file: BACKUP_REPLICATION, before: ' || !this.#host.hasLease()) return;', after: ') return;' }],
   },
   {
     name: 'backup-hears-of-its-own-shards-only',
     description:
       'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
-    test: directedTest('open the lines of a dead owner whose backup never had to do with their shard'),
+    test: directedTest('recovers the cache lines of a dead owner whose backup replica has never used their shard'),
     source: 'a past Concord bug',
     edits: [{ file: BACKUP_REPLICATION, before: '    this.#host.watchAll();\n', after: '' }],
   },
@@ -283,14 +297,15 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     description:
       "A leader that has not yet applied its log treats a request to close a cache's session like any other, and ends the session immediately.",
     test: directedTest(
-      'are not ended at once by somebody else, though the leader that is asked has yet to apply that they are there',
+      "does not close a node cache's session immediately on a client's request, even at a leader that has not applied its opening",
     ),
     source: 'a past Concord bug',
     edits: [
       {
         file: 'node/requests/commands.ts',
-        before: 'closes > 0 ? Math.min(closes, this.#coordination.raft.log.last) : backupIn(envelope)',
-        after: 'backupIn(envelope)',
+        before:
+          'closedSession > 0 ? Math.min(closedSession, this.#coordination.raft.log.last) : backupSessionOf(envelope)',
+        after: 'backupSessionOf(envelope)',
       },
     ],
   },
@@ -298,28 +313,31 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-forgets-what-the-log-lacks',
     description:
       'When notified that a write was flushed, a backup replica also discards a newer write, which is then lost if the owner dies.',
-    test: directedTest('when the log gets a write, and another one has come meanwhile'),
+    test: directedTest('keeps a write that arrives while the previous write is being flushed'),
     source: "Concord's cache model: a write is retained until it is flushed",
-    edits: [{ file: BACKUPS, before: ' || known.version > version) return;', after: ') return;' }],
+    edits: [{ file: BACKUPS, before: ' || existing.version > version) return;', after: ') return;' }],
   },
   {
     name: 'lost-versions-come-back',
     description:
       'A cache line that is recovered from its last flush continues from that version, so a version that a client has seen gets a different value.',
-    test: directedTest('say so when owner and backup die together, and go on as of the last flush'),
+    test: directedTest(
+      'records the loss and reverts to the last flushed value if the owner and its backup replica die together',
+    ),
     source: "Concord's cache model: versions that clients may have seen",
-    edits: [{ file: LINES, before: '    this.entries.skip(key, LOST_VERSIONS);\n', after: '' }],
+    edits: [{ file: LINES, before: '    this.#keys.skipVersions(key, LOST_VERSIONS);\n', after: '' }],
   },
   {
     name: 'version-forgotten-with-its-key',
     description:
       'Deleting a key also discards its version, so the next value reuses an old version and a stale condition can match.',
-    test: directedTest('number the writes of a key on over its deletion'),
+    test: directedTest("continues a key's version numbers after the key is deleted"),
     source: 'the ABA problem',
     edits: [
       {
         file: 'node/services/cache/entries.ts',
-        before: 'if (entry.version > (this.versions.get(counter) ?? 0)) this.versions.put(counter, entry.version);',
+        before:
+          'if (entry.version > (this.#deletedVersions.get(counter) ?? 0)) this.#deletedVersions.put(counter, entry.version);',
         after: '',
       },
     ],

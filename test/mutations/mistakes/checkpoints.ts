@@ -21,8 +21,8 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS,
-        before: '    writing.committing = true;\n',
-        after: '    writing.committing = true;\n    this.#flushed.set(replica.raft.id, head);\n',
+        before: '    checkpoint.isCommitting = true;\n',
+        after: '    checkpoint.isCommitting = true;\n    this.#latest.set(replica.raft.id, metadata);\n',
       },
     ],
   },
@@ -34,9 +34,9 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS,
-        before: 'bytes: encodeHead(head) }',
+        before: 'bytes: encodeCheckpointMetadata(metadata) }',
         after:
-          'bytes: encodeHead({ ...head, index: replica.applied, term: replica.raft.log.termAt(replica.applied) ?? 0 }) }',
+          'bytes: encodeCheckpointMetadata({ ...metadata, index: replica.applied, term: replica.raft.log.termAt(replica.applied) ?? 0 }) }',
       },
     ],
   },
@@ -48,7 +48,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS,
-        before: '    if (replica.raft.durableTerm < writing.term) return false;\n',
+        before: '    if (replica.raft.durableTerm < checkpoint.term) return false;\n',
         after: '',
       },
     ],
@@ -74,7 +74,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: TABLE,
-        before: '    this.apart.put(block.keys[row] as K, this.pack(block.values[row] as V));\n',
+        before: '    this.#preserved.put(block.keys[row] as K, this.#pack(block.values[row] as V));\n',
         after: '',
       },
     ],
@@ -84,7 +84,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     description:
       'A message that is removed while a checkpoint is written is missing from that checkpoint, so the replayed entry removes the next message instead.',
     source: "Concord's checklist: a checkpoint contains the rows as they were when it began",
-    edits: [{ file: MESSAGE_PAGE, before: '      this.news?.keepStates();\n', after: '' }],
+    edits: [{ file: MESSAGE_PAGE, before: '      this.#pendingChanges?.captureStates();\n', after: '' }],
   },
   {
     name: 'deleted-row-left-in-the-base',
@@ -93,7 +93,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: TABLE,
-        before: 'this.gone.put(key, null);',
+        before: 'this.#deletedKeys.put(key, null);',
         after: '',
       },
     ],
@@ -103,7 +103,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     description:
       'Consuming a message of an already stored message page is not recorded in the next checkpoint, so a restart redelivers the message.',
     source: 'NATS and RabbitMQ: acknowledged messages that reappear after a restart',
-    edits: [{ file: MESSAGE_PAGE, before: '      this.stale = true;\n', after: '' }],
+    edits: [{ file: MESSAGE_PAGE, before: '      this.#hasChangedStates = true;\n', after: '' }],
   },
   {
     name: 'states-of-an-older-row-left-behind',
@@ -111,7 +111,11 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       'A message page is rewritten, but the row that marks its removed messages is not, so that row now hides other messages.',
     source: "Concord's checklist: related rows must change together",
     edits: [
-      { file: MESSAGE_PAGE, before: "const gone = this.marked ? 'delete' : 'none';", after: "const gone = 'none';" },
+      {
+        file: MESSAGE_PAGE,
+        before: "const emptyStatesChange = this.#hasStatesRow ? 'delete' : 'none';",
+        after: "const emptyStatesChange = 'none';",
+      },
     ],
   },
   {
@@ -122,8 +126,8 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES,
-        before: 'if (lane.touched === generation) return;',
-        after: 'if (lane.touched > 0) return;',
+        before: 'if (lane.touchedGeneration === generation) return;',
+        after: 'if (lane.touchedGeneration > 0) return;',
       },
     ],
   },
@@ -135,7 +139,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/locks/state.ts',
-        before: '    this.holdRows.touch(keyOf(hold));\n    hold.count = count;',
+        before: '    this.#holdRows.touch(holdKeyOf(hold));\n    hold.count = count;',
         after: '    hold.count = count;',
       },
     ],
@@ -145,21 +149,23 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     description:
       'Lane rows are restored but their derived state is not, so a command that was waiting before the restart is reported as unknown.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
-    edits: [{ file: MACHINE, before: '    this.lanes.restored();\n', after: '' }],
+    edits: [{ file: MACHINE, before: '    this.#lanes.onRestored();\n', after: '' }],
   },
   {
     name: 'fence-marks-not-ordered-again',
     description:
       'Fencing tokens are restored but their order is not, so this replica discards different tokens than the other replicas, and later none.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
-    edits: [{ file: MACHINE, before: '    this.fences.restored();\n', after: '' }],
+    edits: [{ file: MACHINE, before: '    this.fences.onRestored();\n', after: '' }],
   },
   {
     name: 'hard-state-given-back-with-its-segment',
     description:
       "A new log segment does not start with every Raft group's hard state, so deleting the oldest segment loses the term and vote of an idle group.",
     source: 'etcd: each segment of the log starts with the hard state',
-    edits: [{ file: LOG, before: 'states: [...this.states.values()], marks', after: 'marks' }],
+    edits: [
+      { file: LOG, before: 'hardStates: [...this.#hardStates.values()],\n      endMarkers', after: 'endMarkers' },
+    ],
   },
   {
     name: 'log-continued-that-contradicts-the-base',

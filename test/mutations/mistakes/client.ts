@@ -15,8 +15,8 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/session/connection.ts',
-        before: 'return this.lane(place.group).submit(task, terms) as Promise<T>;',
-        after: `const submit = () => this.lane(place.group).submit(task, terms);
+        before: 'return this.lane(destination.group).submit(spec, resolved) as Promise<T>;',
+        after: `const submit = () => this.lane(destination.group).submit(spec, resolved);
       return submit().catch((error: unknown) => {
         if (error instanceof ConcordError && error.code === 'TIMEOUT') return submit();
         throw error;
@@ -32,10 +32,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: PIPELINE,
-        before: '    this.window.giveUp(call);\n    // The whole lane waits',
+        before: '    this.window.voidCall(call);\n',
         after: `    if (this.window.retract(call)) call.stage = 'done';
-    else this.window.giveUp(call);
-    // The whole lane waits`,
+    else this.window.voidCall(call);
+`,
       },
     ],
   },
@@ -56,8 +56,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANE,
-        before: '    call.doubt = true;\n    this.#pipeline.release(call);\n    this.#pipeline.rewind(call);',
-        after: '    this.#pipeline.release(call);\n    this.#pipeline.rewind(call);',
+        before: `    call.isInDoubt = true;
+    this.#pipeline.clearBarrier(call);
+    this.#pipeline.scheduleResend(call);`,
+        after: '    this.#pipeline.clearBarrier(call);\n    this.#pipeline.scheduleResend(call);',
       },
     ],
   },
@@ -69,7 +71,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       {
         file: 'protocol/client/links/requests.ts',
         before: '    this.#size--;\n    return value;',
-        after: '    this.#size--;\n    this.#last = id - 1;\n    return value;',
+        after: '    this.#size--;\n    this.#lastId = id - 1;\n    return value;',
       },
     ],
   },
@@ -79,7 +81,11 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'After a leader change, the client does not request the outcome of a blocked command again, so the call never completes.',
     source: 'etcd issue 5214: every accepted request must get a response',
     edits: [
-      { file: PIPELINE, before: '      for (const call of this.pending.values()) this.#again.add(call);\n', after: '' },
+      {
+        file: PIPELINE,
+        before: '      for (const call of this.pending.values()) this.#resends.add(call);\n',
+        after: '',
+      },
     ],
   },
   {
@@ -87,7 +93,13 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       "The client counts its lease from the keepalive's response instead of from its sending, so the session expires earlier than the client assumes.",
     source: 'Raft thesis 6.4.1: a lease begins when its heartbeat is sent',
-    edits: [{ file: SESSION, before: 'sent_ms + this.#sure_ms', after: 'this.#alarms.now() + this.#sure_ms' }],
+    edits: [
+      {
+        file: SESSION,
+        before: 'sent_ms + this.#leaseDuration_ms',
+        after: 'this.#timers.now() + this.#leaseDuration_ms',
+      },
+    ],
   },
   {
     name: 'clock-rates-not-allowed-for',
@@ -96,7 +108,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION,
-        before: 'surelyLasts(this.#settings.ttl_ms)',
+        before: 'discountClockDrift(this.#settings.ttl_ms)',
         after: 'this.#settings.ttl_ms',
       },
     ],
@@ -106,10 +118,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
     source: 'Kafka KIP-62: heartbeats from a separate thread',
-    edits: [{ file: KEEPALIVE_THREAD, before: '    if (left_ms <= 0) ask(one);\n', after: '' }],
+    edits: [{ file: KEEPALIVE_THREAD, before: '    if (untilDue_ms <= 0) sendKeepalives(renewal);\n', after: '' }],
     test: {
       file: 'test/simulation/sessions.test.ts',
-      title: 'goes on while its client computes, for as long as that takes, and its locks with it',
+      title: "keeps the session and its locks while the client's event loop is blocked",
     },
   },
   {
@@ -118,11 +130,15 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'The keepalive thread of a blocked application contacts only the original leader, so the session expires if that node fails.',
     source: "Concord's checklist: a retry must try another node",
     edits: [
-      { file: KEEPALIVE_THREAD, before: 'one.unanswered++ === 0 && best !== undefined', after: 'best !== undefined' },
+      {
+        file: KEEPALIVE_THREAD,
+        before: 'renewal.missedResponses++ === 0 && bestRoute !== undefined',
+        after: 'bestRoute !== undefined',
+      },
     ],
     test: {
       file: 'test/simulation/sessions.test.ts',
-      title: 'goes on while its client computes, for as long as that takes, and its locks with it',
+      title: "keeps the session and its locks while the client's event loop is blocked",
     },
   },
   {
@@ -130,10 +146,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
     source: 'a message that was delivered to two processes, one of which was paused while it waited',
-    edits: [{ file: LANE, before: 'if (this.#session.sure()) {', after: 'if (call.borrows) {' }],
+    edits: [{ file: LANE, before: 'if (this.#session.hasValidLease()) {', after: 'if (call.reservesMessages) {' }],
     test: {
       file: 'test/simulation/loans.test.ts',
-      title: 'is not given to who stood still until somebody else had it',
+      title: "fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client",
     },
   },
   {
@@ -145,7 +161,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: LANE, before: '      this.#pipeline.route.leader?.flush();\n', after: '' }],
     test: {
       file: 'test/simulation/loans.test.ts',
-      title: 'is its worker’s, who computes as soon as it has it',
+      title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',
     },
   },
   {
@@ -154,11 +170,15 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'Closing a client cancels all its pending commands, so the application gets indefinite errors for them.',
     source: 'jobs that were redelivered after each deployment of an application',
     edits: [
-      { file: LANE, before: "(call.returns || call.stage === 'pending')) this.abandon", after: 'true) this.abandon' },
+      {
+        file: LANE,
+        before: "&& (call.releasesLateResult || call.stage === 'pending')) this.abandon",
+        after: '&& true) this.abandon',
+      },
     ],
     test: {
       file: 'test/simulation/closing.test.ts',
-      title: 'has had answered what it asked for, and waits for nothing else',
+      title: 'completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED',
     },
   },
 ];

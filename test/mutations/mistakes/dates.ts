@@ -13,7 +13,8 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/raft/quorum.ts',
-        before: 'return clocks.find((clock, i) => i >= others && (clocks[i - others] ?? 0) - clock <= AGREEMENT_MS);',
+        before:
+          'return clocks.find((clock, i) => i >= othersNeeded && (clocks[i - othersNeeded] ?? 0) - clock <= CLOCK_SKEW_MS_MAX);',
         after: 'return clocks[0];',
       },
     ],
@@ -26,8 +27,8 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: TIMESTAMP_PROPOSER,
-        before: '    if (told === undefined || this.isSet) return true;\n',
-        after: '    if (told === undefined) return false;\n    if (this.isSet) return true;\n',
+        before: '    if (last === undefined || this.hasJumped) return true;\n',
+        after: '    if (last === undefined) return false;\n    if (this.hasJumped) return true;\n',
       },
     ],
   },
@@ -39,9 +40,10 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: WALL_CLOCK,
-        before: '    const [date, ahead] = this.next(wall, spread, set, time, last);\n',
-        after:
-          '    if (wall === 0 && this.dated) return;\n    const [date, ahead] = this.next(wall, spread, set, time, last);\n',
+        before: '    const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);\n',
+        after: `    if (wall === 0 && this.hasTimestamp) return;
+    const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);
+`,
       },
     ],
   },
@@ -53,7 +55,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: WALL_CLOCK,
-        before: 'return [Math.max(byClocks, least), Math.max(0, least - byClocks)];',
+        before: 'return [Math.max(byClocks, minimum), Math.max(0, minimum - byClocks)];',
         after: 'return [byClocks, 0];',
       },
     ],

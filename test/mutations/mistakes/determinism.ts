@@ -4,15 +4,16 @@ import type { DirectedTest, Mutation } from '../mutation.js';
 const DIFFERENTIAL_TEST_FILE = 'test/differential/differential.test.ts';
 const SEQUENCE_TEST: DirectedTest = {
   file: DIFFERENTIAL_TEST_FILE,
-  title: 'equals one that replays random sequences, in which every declared operation succeeds',
+  title: 'matches a replica that only replays the log, for random sequences in which every operation succeeds',
 };
 const BOUNDARY_TEST: DirectedTest = {
   file: DIFFERENTIAL_TEST_FILE,
-  title: 'can be loaded after any command with a number at a boundary',
+  title: 'loads after any command that has a numeric argument at a boundary value',
 };
 const BULK_TEST: DirectedTest = {
   file: DIFFERENTIAL_TEST_FILE,
-  title: 'equals one that replays, and responds within the limits, if the state exceeds one response',
+  title:
+    'matches a replica that only replays the log, and keeps responses within limits, if the state exceeds one response',
 };
 const regressionTest = (title: string): DirectedTest => ({ file: 'test/unit/replica-equality.test.ts', title });
 
@@ -38,8 +39,14 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     description:
       'A restarted replica has rate timers that the others have already fired, so only it serves those queues.',
     source,
-    test: regressionTest('has nothing due after a restart for a queue that is below its rate'),
-    edits: [{ file: 'node/services/queues/rates.ts', before: 'if (opens(next) > time) this', after: 'this' }],
+    test: regressionTest('has no deadline after a restart for a queue that is below its rate limit'),
+    edits: [
+      {
+        file: 'node/services/queues/rates.ts',
+        before: 'if (earliestDeliveryTime(next_us) > time) this',
+        after: 'this',
+      },
+    ],
   },
   {
     name: 'listen-without-limit',
@@ -50,8 +57,8 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/queues/events.ts',
-        before: 'rows = pageOf(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;',
-        after: 'rows = [...rowsUpTo(most)];',
+        before: 'rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;',
+        after: 'rows = [...rowsUpTo(limit)];',
       },
     ],
   },
@@ -82,7 +89,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'huge-key-version-unreadable',
     description: 'A write to a key with the highest version is stored in a row that no node can load.',
     source,
-    test: regressionTest('loads if the key has a value, and counts its versions again after the switch'),
+    test: regressionTest('loads if the key has a value, and increments its version again under the v4 rules'),
     edits: [
       { file: 'node/services/cache/rows.ts', before: 'Number.isInteger(value)', after: 'Number.isSafeInteger(value)' },
     ],

@@ -15,8 +15,8 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: ELECTION,
-        before: 'sendDurably(s, from, reply(true, s.term));',
-        after: 'send(s, from, reply(true, s.term));',
+        before: 'sendWhenDurable(s, from, makeReply(true, s.term));',
+        after: 'send(s, from, makeReply(true, s.term));',
       },
     ],
   },
@@ -34,7 +34,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     description:
       'A term learned from another node is not persisted, so after a restart the node returns to an older term and votes in it again.',
     source: 'Raft paper, figure 2: currentTerm is persistent',
-    edits: [{ file: STATE, before: '  s.stateDirty = true;', after: "  s.stateDirty ||= vote !== '';" }],
+    edits: [{ file: STATE, before: '  s.isHardStateDirty = true;', after: "  s.isHardStateDirty ||= vote !== '';" }],
   },
   {
     name: 'entries-saved-before-their-term',
@@ -44,12 +44,12 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: DURABILITY,
-        before: `  const state: HardState | null = s.stateDirty ? { term: s.term, vote: s.vote } : null;
-  if (state !== null) s.stateSave = sequence;
-  s.stateDirty = false;`,
-        after: `  const state: HardState | null = s.unsaved.length === 0 ? { term: s.term, vote: s.vote } : null;
-  if (state !== null) s.stateSave = sequence;
-  s.stateDirty &&= state === null;`,
+        before: `  const hardState: HardState | null = s.isHardStateDirty ? { term: s.term, vote: s.vote } : null;
+  if (hardState !== null) s.hardStateSequence = sequence;
+  s.isHardStateDirty = false;`,
+        after: `  const hardState: HardState | null = s.unsaved.length === 0 ? { term: s.term, vote: s.vote } : null;
+  if (hardState !== null) s.hardStateSequence = sequence;
+  s.isHardStateDirty &&= hardState === null;`,
       },
     ],
   },
@@ -59,7 +59,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       'A candidate requests votes and counts its own before its vote is durable, so it can win, crash, and then vote for another candidate.',
     source: 'Raft paper, figure 2: persistent state is updated before any message that depends on it',
     edits: [
-      { file: ELECTION, before: 'if (!pre && !isStateSaved(s)) return;', after: '' },
+      { file: ELECTION, before: 'if (!pre && !isHardStateDurable(s)) return;', after: '' },
       {
         file: ELECTION,
         before: 's.out.changed = true;\n  s.votes.clear();',
@@ -101,8 +101,8 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: ELECTION,
-        before: '(lastTerm === ownTerm && lastIndex >= s.log.durable);',
-        after: 'lastTerm === ownTerm;',
+        before: '|| (lastTerm === ownTerm && lastIndex >= s.log.durable);',
+        after: '|| lastTerm === ownTerm;',
       },
     ],
   },
@@ -120,8 +120,8 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: ELECTION,
-        before: "const free = (s.vote === '' || s.vote === from) && s.role",
-        after: 'const free = s.role',
+        before: "const canVote = (s.vote === '' || s.vote === from) && s.role",
+        after: 'const canVote = s.role',
       },
     ],
   },
@@ -143,7 +143,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     description:
       'A vote from an older term is counted, although the voter may have voted for another candidate in the current term.',
     source: 'Raft paper, 5.1: messages with a stale term are rejected',
-    edits: [{ file: ELECTION, before: '} else if (reply.term === termAsked(s)) {', after: '} else {' }],
+    edits: [{ file: ELECTION, before: '} else if (reply.term === campaignTerm(s)) {', after: '} else {' }],
   },
   {
     name: 'prevote-counted-as-vote',
@@ -153,7 +153,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       {
         file: ELECTION,
         before: "if (s.role !== (reply.pre ? 'precandidate' : 'candidate')) return;",
-        after: 'if (!isRunning(s)) return;',
+        after: 'if (!isCampaigning(s)) return;',
       },
     ],
   },
@@ -165,9 +165,9 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: ELECTION,
-        before: 'const granted = request.term > s.term && upToDate && !protectsLeader',
+        before: 'const granted = request.term > s.term && isLogUpToDate && !protectsLeader',
         after:
-          "const granted = request.term > s.term && upToDate && !protectsLeader && (s.vote === '' || s.vote === from)",
+          "const granted = request.term > s.term && isLogUpToDate && !protectsLeader && (s.vote === '' || s.vote === from)",
       },
     ],
   },
@@ -179,10 +179,9 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: ELECTION,
-        before: `upToDate && !protectsLeader && s.repair === null;
-    if (granted)`,
-        after: `upToDate && s.repair === null;
-    if (granted) follow(s, request.term, '', 'a pre-candidate');
+        before: 'isLogUpToDate && !protectsLeader && s.repair === null;\n    if (granted)',
+        after: `isLogUpToDate && s.repair === null;
+    if (granted) becomeFollower(s, request.term, '', 'a pre-candidate');
     if (granted)`,
       },
     ],
@@ -196,9 +195,9 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       {
         file: ELECTION,
         before: "  s.role = 'precandidate';\n",
-        after: '  if (s.attempts > 0) return becomeCandidate(s);\n',
+        after: '  if (s.electionAttempts > 0) return becomeCandidate(s);\n',
       },
-      { file: ELECTION, before: 'hearsLeader && !request.transfer;', after: 'false;' },
+      { file: ELECTION, before: 'hasLeaderContact && !request.transfer;', after: 'false;' },
     ],
   },
   {
@@ -222,7 +221,8 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LEADERSHIP,
-        before: "if (s.now - contactAt >= election_ms) follow(s, s.term, '', 'no majority answers');\n  else if (",
+        before: `if (s.now - contactAt >= election_ms) becomeFollower(s, s.term, '', 'no majority answers');
+  else if (`,
         after: 'if (s.now - contactAt < election_ms && ',
       },
     ],
@@ -235,8 +235,8 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/raft/heartbeat.ts',
-        before: 'if (stray > s.term) follow(',
-        after: "if (stray > s.term && s.role !== 'leader') follow(",
+        before: 'if (peerTerm > s.term) becomeFollower(',
+        after: "if (peerTerm > s.term && s.role !== 'leader') becomeFollower(",
       },
       {
         file: 'node/raft/replication.ts',
@@ -253,9 +253,9 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LEADERSHIP,
-        before: 'if (s.transfer !== null && s.now >= s.transfer.until) s.transfer = null;',
+        before: 'if (s.transfer !== null && s.now >= s.transfer.deadline) s.transfer = null;',
         after:
-          'if (s.transfer !== null && s.now >= s.transfer.until) s.transfer = { ...s.transfer, until: s.now + 1000 };',
+          'if (s.transfer !== null && s.now >= s.transfer.deadline) s.transfer = { ...s.transfer, deadline: s.now + 1000 };',
       },
     ],
   },
@@ -281,7 +281,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LEADERSHIP,
-        before: '  appendOwn(s, [{ kind: NOOP, payload: Buffer.alloc(0) }]);\n',
+        before: '  appendAsLeader(s, [{ kind: NOOP_ENTRY, payload: Buffer.alloc(0) }]);\n',
         after: '',
       },
     ],

@@ -14,14 +14,16 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     description:
       'Garbage collection removes chunks of an upload in progress, so the file that is committed a moment later has no contents.',
     source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
-    edits: [{ file: GARBAGE_COLLECTOR, before: 'if (this.#touched.has(chunk, time)) continue;', after: '' }],
+    edits: [
+      { file: GARBAGE_COLLECTOR, before: 'if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;', after: '' },
+    ],
   },
   {
     name: 'long-files-collected',
     description:
       'For a file with several chunks, garbage collection marks only the chunk list as live, so the data chunks are removed.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
-    edits: [{ file: GARBAGE_COLLECTOR, before: 'if (hasIndex(version.size)) long.push(version);', after: '' }],
+    edits: [{ file: GARBAGE_COLLECTOR, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
   },
   {
     name: 'missing-file-tried-once',
@@ -30,7 +32,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: VERSION_SYNC,
-        before: 'this.#due = [...this.#missing].flatMap(([number, isUnderWay]) => (isUnderWay ? [] : [number]));',
+        before:
+          'this.#retryQueue = [...this.#missingVersions].flatMap(([number, isFetching]) => (isFetching ? [] : [number]));',
         after: '',
       },
     ],
@@ -42,8 +45,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: FILE_SERVICE,
-        before: 'if ((expectedVersion(condition) ?? now) === now) return undefined;',
-        after: 'if (condition === null || now > 0) return undefined;',
+        before: 'if ((expectedVersion(condition) ?? current) === current) return undefined;',
+        after: 'if (condition === null || current > 0) return undefined;',
       },
     ],
   },
@@ -64,7 +67,13 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     description:
       'A removal does not consume a version number, so the next version reuses the number of a removed file.',
     source: "Concord's checklist: version numbers are never reused",
-    edits: [{ file: FILE_SERVICE, before: 'const removed = this.next();', after: 'const removed = this.last;' }],
+    edits: [
+      {
+        file: FILE_SERVICE,
+        before: 'const removed = this.#nextChangeNumber();',
+        after: 'const removed = this.lastChange;',
+      },
+    ],
   },
   {
     name: 'older-version-found',
@@ -73,8 +82,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: FILE_SERVICE,
-        before: 'const versions = [newest, ...(before?.versions ?? [])];',
-        after: 'const versions = [...(before?.versions ?? []), newest];',
+        before: 'const versions = [newest, ...(previous?.versions ?? [])];',
+        after: 'const versions = [...(previous?.versions ?? []), newest];',
       },
     ],
   },
@@ -86,8 +95,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: VERSION_SYNC,
-        before: 'this.#upTo = version?.number ?? names.last;',
-        after: 'this.#upTo = names.last;',
+        before: 'this.#checkedUpTo = version?.number ?? metadata.lastChange;',
+        after: 'this.#checkedUpTo = metadata.lastChange;',
       },
     ],
   },
@@ -105,8 +114,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/files/appending.ts',
-        before: 'return await this.#naming.put(order, { root, size, sha256, state }, spread, version);',
-        after: 'return await this.#naming.put(order, { root, size, sha256, state }, spread, undefined);',
+        before: 'return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, version);',
+        after: 'return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, undefined);',
       },
     ],
   },
@@ -117,7 +126,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/files/chunk-store.ts',
-        before: '!this.#places.isUsed(chunk) && ',
+        before: '!this.#index.hasChildren(chunk) && ',
         after: '',
       },
     ],
@@ -130,10 +139,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       { file: CHUNK_REPLICATOR, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
       {
         file: CHUNK_REPLICATOR,
-        before: 'times.size >= needed && quorum.isMetBy([...times.keys()])',
-        after: "times.size >= (wanted === 'all' ? needed : 1)",
+        before: 'confirmedAt.size >= needed && quorum.isMetBy([...confirmedAt.keys()])',
+        after: "confirmedAt.size >= (wanted === 'all' ? needed : 1)",
       },
-      { file: FILE_SERVICE, before: '!this.quorumOf(present).isMetBy(staged)', after: 'staged.length < 1' },
+      { file: FILE_SERVICE, before: '!this.quorumOf(memberIds).isMetBy(staged)', after: 'staged.length < 1' },
     ],
   },
 ];

@@ -24,7 +24,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER,
-        before: 'for (const request of this.state.requestsOf(session)) this.granting.leave(request, time);',
+        before: 'for (const request of this.#state.requestsOf(session)) this.#grantRules.removeRequest(request, time);',
         after: 'void time;',
       },
     ],
@@ -36,8 +36,9 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER,
-        before: 'for (const hold of this.state.holdsOf(owner)) this.lose(hold, now);',
-        after: 'for (const hold of this.state.holdsOf(owner)) if (hold.delay_ms > 0) this.lose(hold, now);',
+        before: 'for (const hold of this.#state.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);',
+        after:
+          'for (const hold of this.#state.holdsOf(owner)) if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
       },
     ],
   },
@@ -48,8 +49,8 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: GRANT_RULES,
-        before: 'for (const item of items) if (!mayHave(item)) return false;\n    return true;',
-        after: 'const [first] = items;\n    return first === undefined || mayHave(first);',
+        before: 'for (const item of items) if (!canGrantItem(item)) return false;\n    return true;',
+        after: 'const [first] = items;\n    return first === undefined || canGrantItem(first);',
       },
     ],
   },
@@ -67,8 +68,9 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER,
-        before: 'const hold = lock && holdOf(lock, this.state.owner(session, number, 0));',
-        after: 'const hold = lock && (holdOf(lock, this.state.owner(session, number, 0)) ?? lock.holds[0]);',
+        before: 'const hold = lock && findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0));',
+        after:
+          'const hold = lock && (findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0)) ?? lock.holds[0]);',
       },
     ],
   },
@@ -79,8 +81,8 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER,
-        before: 'this.granting.end(hold, now);\n    if (delay_ms > 0)',
-        after: 'this.granting.end(hold, now);\n    if (delay_ms < 0)',
+        before: 'this.#grantRules.endHold(hold, context);\n    if (delay_ms > 0)',
+        after: 'this.#grantRules.endHold(hold, context);\n    if (delay_ms < 0)',
       },
     ],
   },
@@ -91,8 +93,8 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER,
-        before: 'this.news.add(owner, kind, lock.name',
-        after: 'if (kind !== LOCK_NEWS.held_too_long) this.news.add(owner, kind, lock.name',
+        before: 'this.#events.add(owner, kind, lock.name',
+        after: 'if (kind !== LOCK_EVENT_KINDS.held_too_long) this.#events.add(owner, kind, lock.name',
       },
     ],
   },
@@ -104,7 +106,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
       {
         file: GRANT_RULES,
         before: 'if (mode <= hold.mode) return;',
-        after: 'this.state.timetable.removeEnd(hold);\n    if (mode <= hold.mode) return;',
+        after: 'this.state.deadlines.removeExpiry(hold);\n    if (mode <= hold.mode) return;',
       },
     ],
   },
@@ -116,7 +118,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     description:
       'A cancelled request stays in the wait queue, and is granted the lock although its caller is no longer waiting.',
     source: 'Jepsen, etcd lock test: the lock of a client that timed out is held until its lease expires',
-    edits: [{ file: LOCKS, before: '      this.granting.leave(request, at.time);\n', after: '' }],
+    edits: [{ file: LOCKS, before: '      this.#grantRules.removeRequest(request, at.time);\n', after: '' }],
   },
   {
     name: 'queue-not-scanned-after-a-time-out',
@@ -126,8 +128,18 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: GRANT_RULES,
-        before: '    for (const { lock } of request.items) this.touch(lock);\n  }\n\n  /**',
-        after: '  }\n\n  /**',
+        before: `    for (const { lock } of request.items) this.#markForServing(lock);
+  }
+
+  /**
+   * Ends a hold, and fails the owner's requests that rely on it, because an upgrade guarantees an uninterrupted hold.
+   *
+   * A hold can end in the log entry that granted it, for example if the grant came from a deadline that passed before
+   * the entry's command. A token is the index of its entry, so a second grant in that entry could not raise the token.
+   * The lock therefore gets a delay of 1 ms of cluster time, which defers the next grant to a later entry.
+   */
+  endHold`,
+        after: '  }\n\n  endHold',
       },
     ],
   },
@@ -138,8 +150,9 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: GRANT_RULES,
-        before: 'if (left) this.state.renew(lock, now.at.index);\n    this.touch(lock);',
-        after: 'if (left) this.state.renew(lock, now.at.index);',
+        before: `if (wasExclusive) this.state.renewToken(lock, context.at.index);
+    this.#markForServing(lock);`,
+        after: 'if (wasExclusive) this.state.renewToken(lock, context.at.index);',
       },
     ],
   },
@@ -164,8 +177,8 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: ROWS,
-        before: 'return conversion ? index : BEHIND_CONVERSIONS + index;',
-        after: 'return conversion && index === 0 ? index : BEHIND_CONVERSIONS + index;',
+        before: 'return converts ? index : NON_CONVERSION_OFFSET + index;',
+        after: 'return converts && index === 0 ? index : NON_CONVERSION_OFFSET + index;',
       },
     ],
   },
@@ -190,7 +203,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: DEADLOCK,
-        before: 'const end = lock.queue?.aheadIn(other, order) ?? 0;',
+        before: 'const end = lock.queue?.countAheadInMode(conflictingMode, order) ?? 0;',
         after: 'const end = order < 0 ? 1 : 0;',
       },
     ],
@@ -203,8 +216,8 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: DEADLOCK,
-        before: 'return first !== undefined || requests.length > 1;',
-        after: 'return first?.next !== undefined || requests.length > 1;',
+        before: 'return firstHold !== undefined || requests.length > 1;',
+        after: 'return firstHold?.next !== undefined || requests.length > 1;',
       },
     ],
   },
@@ -216,8 +229,8 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: DEADLOCK,
-        before: 'b.owner.birth - a.owner.birth ||',
-        after: 'a.owner.birth - b.owner.birth ||',
+        before: 'b.owner.birthIndex - a.owner.birthIndex ||',
+        after: 'a.owner.birthIndex - b.owner.birthIndex ||',
       },
     ],
   },
@@ -228,8 +241,9 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEMAPHORES,
-        before: 'this.give(name, session, owner, -permits);\n        names.add(name);',
-        after: 'if (permits < 0) this.give(name, session, owner, -permits);\n        names.add(name);',
+        before: 'this.#adjustPermits(name, session, owner, -permits);\n        names.add(name);',
+        after: `if (permits < 0) this.#adjustPermits(name, session, owner, -permits);
+        names.add(name);`,
       },
     ],
   },
@@ -241,8 +255,8 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEMAPHORES,
-        before: 'if (this.waiters.lengthOf(name) === 0 && permits <= free(row)) {',
-        after: 'if (permits <= free(row)) {',
+        before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= free(semaphore)) {',
+        after: 'if (permits <= free(semaphore)) {',
       },
     ],
   },
@@ -257,8 +271,8 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: STATE,
-        before: 'if (lock.holds.length === 1) this.renew(lock, index);',
-        after: 'if (index < 0) this.renew(lock, index);',
+        before: 'if (lock.holds.length === 1) this.renewToken(lock, index);',
+        after: 'if (index < 0) this.renewToken(lock, index);',
       },
     ],
   },
@@ -267,7 +281,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     description:
       'An upgrade from shared to exclusive keeps the shared fencing token, so former shared holders can pass as the exclusive holder.',
     source: "Concord's checklist: entering exclusive mode issues a new fencing token",
-    edits: [{ file: GRANT_RULES, before: 'if (mode === EXCLUSIVE) this.state.renew(lock, index);', after: '' }],
+    edits: [{ file: GRANT_RULES, before: 'if (mode === EXCLUSIVE) this.state.renewToken(lock, index);', after: '' }],
   },
   {
     name: 'token-raised-on-acquiring-again',
@@ -278,7 +292,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       {
         file: GRANT_RULES,
         before: 'if (mode <= hold.mode) return;',
-        after: 'if (mode <= hold.mode) {\n      this.state.renew(lock, index);\n      return;\n    }',
+        after: 'if (mode <= hold.mode) {\n      this.state.renewToken(lock, index);\n      return;\n    }',
       },
     ],
   },
@@ -289,10 +303,12 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MACHINE,
-        before:
-          '    const fence = this.fenceOf(envelope, at);\n    if (isOutcome(fence)) return fence;\n    const outcome = this.execute(envelope, at, fence !== undefined);',
-        after:
-          "    const outcome = this.execute(envelope, at, envelope.fence !== '');\n    const fence = this.fenceOf(envelope, at);\n    if (isOutcome(fence)) return fence;",
+        before: `    const fence = this.#applyFence(envelope, at);
+    if (isOutcome(fence)) return fence;
+    const outcome = this.#execute(envelope, at, fence !== undefined);`,
+        after: `    const outcome = this.#execute(envelope, at, envelope.fence !== '');
+    const fence = this.#applyFence(envelope, at);
+    if (isOutcome(fence)) return fence;`,
       },
     ],
   },
@@ -304,10 +320,12 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MACHINE,
-        before:
-          '    const fence = this.fenceOf(envelope, at);\n    if (isOutcome(fence)) return fence;\n    const outcome = this.execute(envelope, at, fence !== undefined);',
-        after:
-          "    const fence = this.operations.find(envelope.operation)?.form === 'read' ? undefined : this.fenceOf(envelope, at);\n    if (isOutcome(fence)) return fence;\n    const outcome = this.execute(envelope, at, envelope.fence !== '');",
+        before: `    const fence = this.#applyFence(envelope, at);
+    if (isOutcome(fence)) return fence;
+    const outcome = this.#execute(envelope, at, fence !== undefined);`,
+        after: `    const fence = this.#operations.find(envelope.operation)?.form === 'read' ? undefined : this.#applyFence(envelope, at);
+    if (isOutcome(fence)) return fence;
+    const outcome = this.#execute(envelope, at, envelope.fence !== '');`,
       },
     ],
   },
@@ -330,7 +348,11 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       'The low-water mark of fencing tokens ignores locks that are still held, so a long-time holder is fenced out.',
     source: "Concord's checklist: the low-water mark is the lowest token of any held lock",
     edits: [
-      { file: LOCKS, before: 'return Math.min(this.state.lowestToken(), applied + 1);', after: 'return applied + 1;' },
+      {
+        file: LOCKS,
+        before: 'return Math.min(this.#state.lowestHeldToken(), appliedIndex + 1);',
+        after: 'return appliedIndex + 1;',
+      },
     ],
   },
   {
@@ -339,7 +361,11 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       'A fencing token is rejected as stale once it has been seen, so a holder can send only one fenced command.',
     source: "Concord's checklist: a token is rejected only if it is lower than the highest seen token",
     edits: [
-      { file: FENCES, before: 'if (token < mark || token < floor)', after: 'if (token <= mark || token < floor)' },
+      {
+        file: FENCES,
+        before: 'if (token < highest || token < floor)',
+        after: 'if (token <= highest || token < floor)',
+      },
     ],
   },
 ];
@@ -351,7 +377,11 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
       'The client library does not notify lock holders when their session may have ended, so a holder keeps working concurrently with the next holder.',
     source: 'etcd issue 10811 and consul issue 9788: two holders, because the first was not notified of its loss',
     edits: [
-      { file: SESSION, before: '    for (const watcher of this.#watchers) watcher.sessionInDanger?.();\n', after: '' },
+      {
+        file: SESSION,
+        before: '    for (const watcher of this.#watchers) watcher.onSessionSuspended?.();\n',
+        after: '',
+      },
     ],
   },
   {
@@ -362,8 +392,8 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_HOLDS,
-        before: '      for (const { life } of claims) life.tell();',
-        after: '      for (const { life } of claims.slice(0, -1)) life.tell();',
+        before: '      for (const { holdState } of handles) holdState.abortSignal();',
+        after: '      for (const { holdState } of handles.slice(0, -1)) holdState.abortSignal();',
       },
     ],
   },
@@ -372,14 +402,20 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'A grant that arrives after its call was cancelled is not released, so the lock stays held with no user.',
     source: 'Jepsen, etcd lock test: locks become unavailable after a client has timed out',
-    edits: [{ file: SESSION_HOLDS, before: 'whenSure, { late: giveBack });', after: 'whenSure, {});' }],
+    edits: [
+      {
+        file: SESSION_HOLDS,
+        before: 'acceptOrDefer, {\n      onLateResult: discard,\n    });',
+        after: 'acceptOrDefer, {});',
+      },
+    ],
   },
   {
     name: 'lost-locks-not-released',
     description:
       'Locks that are reported lost because the session was suspended are not released, so they stay held if the session survives.',
     source: 'consul issue 4902: "Lock already held" after an outage',
-    edits: [{ file: SESSION_HOLDS, before: '    for (const claim of claims) claim.giveBack();\n', after: '' }],
+    edits: [{ file: SESSION_HOLDS, before: '    for (const handle of handles) handle.sendRelease();\n', after: '' }],
   },
   {
     name: 'grant-believed-while-the-session-is-in-danger',
@@ -389,8 +425,8 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_HOLDS,
-        before: 'if (this.look()) return take(receipt);',
-        after: 'if (this.look() || until_ms > 0) return take(receipt);',
+        before: 'if (this.checkLease()) return accept(response);',
+        after: 'if (this.checkLease() || deadline_ms > 0) return accept(response);',
       },
     ],
   },
@@ -401,9 +437,10 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_HOLDS,
-        before: 'return this.#connection.run(name, argument, options, take, { steadfast: true, late: take });',
+        before:
+          'return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });',
         after:
-          "return this.#connection.run(name, argument, options, take, { steadfast: name === 'lock.convert', late: take });",
+          "return this.#connection.run(name, argument, options, toResult, { mustRun: name === 'lock.convert', onLateResult: toResult });",
       },
     ],
   },

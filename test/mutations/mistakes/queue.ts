@@ -15,8 +15,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES,
-        before: '    this.outcomes.put([session, number], outcome);\n    this.count(',
-        after: '    this.outcomes.delete([session, number]);\n    this.count(',
+        before: '    this.#outcomes.put([session, sequence], outcome);\n    this.#addOutcomeBytes(',
+        after: '    this.#outcomes.delete([session, sequence]);\n    this.#addOutcomeBytes(',
       },
     ],
   },
@@ -28,8 +28,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES,
-        before: '      this.waiters.remove(waiter);\n      if (effects.hasRoom(waiter.session)) return next;',
-        after: '      if (effects.hasRoom(waiter.session)) return next;\n      this.waiters.remove(waiter);',
+        before: `      this.#waiters.remove(waiter);
+      if (effects.hasCapacity(waiter.session)) return next;`,
+        after: `      if (effects.hasCapacity(waiter.session)) return next;
+      this.#waiters.remove(waiter);`,
       },
     ],
   },
@@ -41,7 +43,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES,
-        before: '      this.waiters.endSession(session);\n',
+        before: '      this.#waiters.removeSession(session);\n',
         after: '',
       },
     ],
@@ -54,7 +56,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MACHINE,
-        before: '    for (const service of this.services) service.abandon?.(commands, at, this.effects);\n',
+        before: '    for (const service of this.#services) service.cancelWaits?.(commands, at, this.#effects);\n',
         after: '',
       },
     ],
@@ -66,8 +68,9 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: BACKLOG,
-        before: 'const slot = chunk.first();\n    return {',
-        after: 'const slot = chunk.live > 1 ? chunk.next(chunk.first()) : chunk.first();\n    return {',
+        before: 'const slot = page.firstReadySlot();\n    return {',
+        after: `const slot = page.liveCount > 1 ? page.nextReadySlot(page.firstReadySlot()) : page.firstReadySlot();
+    return {`,
       },
     ],
   },
@@ -75,7 +78,9 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     name: 'state-machine-reads-the-clock',
     description: 'Each replica stores its local clock reading in replicated state, so the replicas diverge.',
     source: 'etcd 3.5: members whose data differ; state machine replication, Schneider 1990',
-    edits: [{ file: 'node/services/sessions.ts', before: 'opened: at.time }', after: 'opened: performance.now() }' }],
+    edits: [
+      { file: 'node/services/sessions.ts', before: 'openedAt: at.time }', after: 'openedAt: performance.now() }' },
+    ],
   },
   {
     name: 'wait-never-runs-out',
@@ -84,8 +89,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/replicas/replica.ts',
-        before: 'if (!this.raft.settled || this.#tickProposed',
-        after: 'if (this.#applied >= 0 || this.#tickProposed',
+        before: 'if (!this.raft.isEstablishedLeader || this.#isTickInFlight',
+        after: 'if (this.#applied >= 0 || this.#isTickInFlight',
       },
     ],
   },
@@ -96,8 +101,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/shards/queue-shards.ts',
-        before: 'if (place.group === group ||',
-        after: 'if (shards > 0 ||',
+        before: 'if (destination.group === group ||',
+        after: 'if (shardCount > 0 ||',
       },
     ],
   },
@@ -108,8 +113,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES,
-        before: 'of pairs(messages)) cancelDelivery(this.stock, queue, id, delivery, at);',
-        after: 'of pairs(messages)) if (id < 0) cancelDelivery(this.stock, queue, id, delivery, at);',
+        before: 'of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
+        after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
       },
     ],
   },
@@ -120,8 +125,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES,
-        before: 'of pairs(messages)) cancelDelivery(stock, queue, id, delivery, at);',
-        after: 'of pairs(messages)) if (delivery > 0) confirmAndDelete(stock, queue, id, at);',
+        before: 'of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);',
+        after: 'of toPairs(messages)) if (delivery > 0) confirmAndDelete(lifecycle, queue, id, at);',
       },
     ],
   },
@@ -133,8 +138,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES,
-        before: 'confirmAndDelete(this.stock, queue, id, at);',
-        after: 'cancelDelivery(this.stock, queue, id, delivery, at);',
+        before: 'confirmAndDelete(this.#lifecycle, queue, id, at);',
+        after: 'cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
       },
     ],
   },
@@ -145,8 +150,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/session/lane.ts',
-        before: 'if (borrowed && call.void) {',
-        after: 'if (borrowed && call.number < 0) {',
+        before: 'if (hasMessages && call.isVoided) {',
+        after: 'if (hasMessages && call.sequence < 0) {',
       },
     ],
   },

@@ -12,7 +12,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     description:
       'A leader serves reads without confirming its leadership, so a leader that was paused returns stale data.',
     source: 'Raft thesis 6.4; redisraft issue 19, stale reads after a pause',
-    edits: [{ file: READS, before: 'one.round > round || one.index < 0', after: 'one.index < 0' }],
+    edits: [{ file: READS, before: 'read.round > round || read.index < 0', after: 'read.index < 0' }],
   },
   {
     name: 'read-confirmed-by-an-older-round',
@@ -57,8 +57,8 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/groups/groups.ts',
-        before: 'nextContext: () => ++this.#context,',
-        after: 'nextContext: () => (this.#context = (this.#context + 1) % 4),',
+        before: 'nextContext: () => ++this.#lastReadContext,',
+        after: 'nextContext: () => (this.#lastReadContext = (this.#lastReadContext + 1) % 4),',
       },
     ],
   },
@@ -82,8 +82,9 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/raft/state.ts',
-        before:
-          '  for (const context of s.forwarded.keys()) s.out.reads.push({ context, index: 0, refused: true });\n  s.forwarded.clear();\n',
+        before: `  for (const context of s.forwardedReads.keys()) s.out.reads.push({ context, index: 0, refused: true });
+  s.forwardedReads.clear();
+`,
         after: '',
       },
     ],
@@ -93,6 +94,6 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     description:
       'A forwarded read that was lost in the network is not resent, so it gets no response until the leader changes.',
     source: "Concord's simulator, seed 245",
-    edits: [{ file: HEARTBEAT, before: '  passOnAgain(s);\n', after: '' }],
+    edits: [{ file: HEARTBEAT, before: '  resendForwardedReads(s);\n', after: '' }],
   },
 ];

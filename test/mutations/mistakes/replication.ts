@@ -48,7 +48,11 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     description: 'A follower acknowledges entries before they are synced, so a power failure loses committed entries.',
     source: 'Raft paper, figure 2; etcd issue 14140; etcd/raft MsgAppResp: responses wait until the write is durable',
     edits: [
-      { file: FOLLOWING, before: 'if (s.log.durable >= s.verified) acknowledge(s);', after: 'acknowledge(s);' },
+      {
+        file: FOLLOWING,
+        before: 'if (s.log.durable >= s.verified) acknowledgeEntries(s);',
+        after: 'acknowledgeEntries(s);',
+      },
       { file: FOLLOWING, before: 'Math.min(s.log.durable, s.verified);', after: 's.verified;' },
     ],
   },
@@ -65,7 +69,11 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       },
       // This edit is harmless alone, because a leader may probe further back than necessary. Without it, the leader
       // finds the exact point where the logs diverge, which hides the bug.
-      { file: REPLICATION, before: 'probe(s, from, agreed + 1);', after: 'probe(s, from, Math.max(1, agreed - 8));' },
+      {
+        file: REPLICATION,
+        before: 'sendProbe(s, from, possibleMatch + 1);',
+        after: 'sendProbe(s, from, Math.max(1, possibleMatch - 8));',
+      },
     ],
   },
   {
@@ -81,7 +89,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       },
       {
         file: HEARTBEAT,
-        before: '  advanceCommit(s, commit);',
+        before: '    advanceCommit(s, commit);',
         after: '  advanceCommit(s, Math.min(commit, s.log.last));',
       },
       { file: HEARTBEAT, before: 'if (commit > s.log.last)', after: 'if (commit < 0)' },
@@ -94,8 +102,9 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: REPLICATION,
-        before: '  if (agreed >= s.log.start.index) probe',
-        after: '  progress.match = Math.max(progress.match, agreed);\n  if (agreed >= s.log.start.index) probe',
+        before: '  if (possibleMatch >= s.log.start.index) sendProbe',
+        after: `  progress.match = Math.max(progress.match, possibleMatch);
+  if (possibleMatch >= s.log.start.index) sendProbe`,
       },
     ],
   },
@@ -106,7 +115,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'etcd/raft pull request 149: nextIndex is above matchIndex',
     edits: [
       { file: PROGRESS, before: 'this.next = Math.max(next, this.match + 1);', after: 'this.next = next;' },
-      { file: PROGRESS, before: 'return previous <= this.match || (', after: 'return (' },
+      { file: PROGRESS, before: 'return previous <= this.match || (this', after: 'return (this' },
     ],
   },
   {
@@ -117,8 +126,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: FOLLOWING,
-        before: 'if (present === undefined || present.term !== run.term) break;',
-        after: 'if (present === undefined || index <= s.log.last) break;',
+        before: 'if (existing === undefined || existing.term !== batch.term) break;',
+        after: 'if (existing === undefined || index <= s.log.last) break;',
       },
     ],
   },
@@ -130,8 +139,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: FOLLOWING,
-        before: 'if (present === undefined || present.term !== run.term) break;',
-        after: 'if (present === undefined) break;',
+        before: 'if (existing === undefined || existing.term !== batch.term) break;',
+        after: 'if (existing === undefined) break;',
       },
     ],
   },
@@ -180,7 +189,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: ENTRIES,
-        before: '  for (const save of s.saves) save.last = Math.min(save.last, index - 1);\n',
+        before: '  for (const write of s.pendingWrites) write.last = Math.min(write.last, index - 1);\n',
         after: '',
       },
     ],
@@ -190,7 +199,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     description:
       'A completed write batch marks the whole log as durable, including entries that were appended during the write.',
     source: "a common group commit bug; Concord's checklist",
-    edits: [{ file: DURABILITY, before: 's.log.saved(save.last);', after: 's.log.saved(s.log.last);' }],
+    edits: [{ file: DURABILITY, before: 's.log.markDurable(write.last);', after: 's.log.markDurable(s.log.last);' }],
   },
   {
     name: 'lost-append-not-repeated',
@@ -201,8 +210,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: HEARTBEAT,
-        before: 'if (owed && silent && !progress.loading)',
-        after: 'if (owed && silent && progress.next === 0)',
+        before: 'if (needsProgress && isOverdue && !progress.isLoading)',
+        after: 'if (needsProgress && isOverdue && progress.next === 0)',
       },
     ],
   },

@@ -16,9 +16,9 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES,
-        before: 'if (number <= replies.last) return this.recorded(lane, number);',
-        after:
-          'if (number < replies.last) return this.recorded(lane, number);\n    if (number === replies.last) replies.last--;',
+        before: 'if (sequence <= responses.last) return this.#readResponse(lane, sequence);',
+        after: `if (sequence < responses.last) return this.#readResponse(lane, sequence);
+    if (sequence === responses.last) responses.last--;`,
       },
     ],
   },
@@ -30,8 +30,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES,
-        before: 'lane.replies.append(RESULT, outcome.bytes);',
-        after: 'lane.replies.append(WAITED, NO_BYTES);',
+        before: 'lane.responses.append(RESULT, outcome.bytes);',
+        after: 'lane.responses.append(WAITED, NO_BYTES);',
       },
     ],
   },
@@ -40,14 +40,22 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     description:
       'The first unconfirmed response is discarded with the confirmed ones, so a retry of that command gets no result.',
     source: 'LogCabin: first outstanding RPC of a client',
-    edits: [{ file: LANES, before: 'this.forget(lane, confirmed);', after: 'this.forget(lane, confirmed + 1);' }],
+    edits: [
+      {
+        file: LANES,
+        before: 'this.#dropConfirmed(lane, confirmed);',
+        after: 'this.#dropConfirmed(lane, confirmed + 1);',
+      },
+    ],
   },
   {
     name: 'gap-in-a-lane-not-refused',
     description:
       'A command runs although its predecessor has not arrived, so ordering is lost and its response is cached under the wrong sequence number.',
     source: "Concord's checklist: command n runs only after command n - 1",
-    edits: [{ file: LANES, before: 'if (number > replies.last + 1)', after: 'if (number > replies.last + 1024)' }],
+    edits: [
+      { file: LANES, before: 'if (sequence > responses.last + 1)', after: 'if (sequence > responses.last + 1024)' },
+    ],
   },
   {
     name: 'ended-session-gets-a-lane-again',
@@ -58,8 +66,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       { file: COMMANDS, before: 'session === 0 || machine.hasLane(session)', after: 'session >= 0' },
       {
         file: MACHINE,
-        before: 'if (alive === undefined) return EXPIRED;',
-        after: 'if (alive === undefined) return undefined;',
+        before: 'if (openAtIndex === undefined) return EXPIRED;',
+        after: 'if (openAtIndex === undefined) return undefined;',
       },
     ],
   },
@@ -68,14 +76,16 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     description:
       'A shard leader that does not know a session yet reports it as ended, so a live client loses its session.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
-    edits: [{ file: COMMANDS, before: 'Math.max(session, machine.horizon)', after: 'Math.max(0, machine.horizon)' }],
+    edits: [
+      { file: COMMANDS, before: 'Math.max(session, machine.sweptIndex)', after: 'Math.max(0, machine.sweptIndex)' },
+    ],
   },
   {
     name: 'ended-session-served',
     description:
       'A shard leader creates a lane for a session that it knows has ended, so the session stays usable forever.',
     source: 'Raft thesis 6.3; Jepsen: etcd locks held by ended sessions',
-    edits: [{ file: COMMANDS, before: 'if (this.#groups.sessions.alive(session))', after: 'if (session > 0)' }],
+    edits: [{ file: COMMANDS, before: 'if (this.#groups.sessions.isOpen(session))', after: 'if (session > 0)' }],
   },
   {
     name: 'unseen-session-swept',
@@ -83,8 +93,12 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       'A session that the node does not know yet is treated as ended, so the lanes of live clients are removed.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
     edits: [
-      { file: SWEEPER, before: 'if (id <= known && !', after: 'if (!' },
-      { file: SWEEPER, before: 'sweepEntry(known, over)', after: 'sweepEntry(Math.max(known, ...over) + 1, over)' },
+      { file: SWEEPER, before: 'if (id <= readableIndex && !', after: 'if (!' },
+      {
+        file: SWEEPER,
+        before: 'encodeSweepEntry(readableIndex, ended)',
+        after: 'encodeSweepEntry(Math.max(readableIndex, ...ended) + 1, ended)',
+      },
     ],
   },
   {
@@ -95,8 +109,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MACHINE,
-        before: 'if (!this.ended.includes(session)) this.lanes',
-        after: 'if (!this.ended.includes(session) && operation !== VOID) this.lanes',
+        before: 'if (!this.#ended.includes(session)) this.#lanes',
+        after: 'if (!this.#ended.includes(session) && operation !== VOID) this.#lanes',
       },
     ],
   },
@@ -108,8 +122,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MACHINE,
-        before: ': known;\n    if (!isVoid',
-        after: ": isVoid && known.form === 'result' ? VOIDED : known;\n    if (!isVoid",
+        before: ': cached;\n    if (!isVoid',
+        after: ": isVoid && cached.form === 'result' ? VOIDED : cached;\n    if (!isVoid",
       },
     ],
   },
@@ -135,7 +149,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       {
         file: REPLICA,
         before: 'for (const waiter of this.#waiters.clear())',
-        after: 'for (const waiter of new Array<Waiter>())',
+        after: 'for (const waiter of new Array<CommandWaiter>())',
       },
     ],
   },
@@ -147,8 +161,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_EXPIRY,
-        before: 'this.#replica.confirm(deadline, confirmed, this.#isUrgent(session));',
-        after: 'confirmed(null);',
+        before: 'this.#replica.confirmRead(deadline, onConfirmed, this.#isUrgent(session));',
+        after: 'onConfirmed(null);',
       },
     ],
   },
@@ -157,7 +171,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     description:
       "A keepalive is acknowledged while the session's expiry is being committed, so the session ends while its client holds a valid lease.",
     source: 'etcd pull request 12531: a lease renewed and revoked concurrently',
-    edits: [{ file: SESSION_EXPIRY, before: 'this.#ending.has(session) ||', after: 'false ||' }],
+    edits: [{ file: SESSION_EXPIRY, before: 'this.#expiryProposedAt.has(session) ||', after: 'false ||' }],
   },
   {
     name: 'ttl-counted-from-the-opening',
@@ -167,8 +181,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_EXPIRY,
-        before: 'this.#renewed.set(session.id, now);\n    this.#checkAt = now;',
-        after: 'this.#renewed.set(session.id, session.opened);\n    this.#checkAt = now;',
+        before: 'this.#renewedAt.set(session.id, now);\n    this.#nextCheckAt = now;',
+        after: 'this.#renewedAt.set(session.id, session.openedAt);\n    this.#nextCheckAt = now;',
       },
     ],
   },
@@ -181,8 +195,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/leader/out-of-touch.ts',
-        before: 'if (informed.length === 0) return;',
-        after: 'if (informed.length >= 0) return;',
+        before: 'if (inContact.length === 0) return;',
+        after: 'if (inContact.length >= 0) return;',
       },
     ],
   },

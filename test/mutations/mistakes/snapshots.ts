@@ -19,7 +19,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       {
         file: 'node/subsystems.ts',
         before: 'store.get(spaceOf(group), key)',
-        after: 'store.get(heads.get(group)?.space ?? spaceOf(group), key)',
+        after: 'store.get(checkpointMetadata.get(group)?.space ?? spaceOf(group), key)',
       },
     ],
   },
@@ -31,8 +31,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS,
-        before: '    const before = this.#flushed.get(group);\n    this.#flushed.set(group, head);\n',
-        after: '    this.#flushed.set(group, head);\n    const before = this.#flushed.get(group);\n',
+        before: '    const previous = this.#latest.get(group);\n    this.#latest.set(group, metadata);\n',
+        after: '    this.#latest.set(group, metadata);\n    const previous = this.#latest.get(group);\n',
       },
     ],
   },
@@ -40,7 +40,9 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     name: 'old-space-not-dropped',
     description: 'The rows that a snapshot replaces are never dropped, so the state store grows with every snapshot.',
     source: "Concord's checklist: every buffer, queue and file has a limit",
-    edits: [{ file: CHECKPOINTS, before: '    if (before !== undefined) this.#drop(before.space);\n', after: '' }],
+    edits: [
+      { file: CHECKPOINTS, before: '    if (previous !== undefined) this.#dropSpace(previous.space);\n', after: '' },
+    ],
   },
   {
     name: 'space-used-for-two-snapshots',
@@ -50,8 +52,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS,
-        before: 'return ++this.#space;',
-        after: 'return Math.max(0, ...[...this.#flushed.values()].map(({ space }) => space)) + 1;',
+        before: 'return ++this.#lastSpace;',
+        after: 'return Math.max(0, ...[...this.#latest.values()].map(({ space }) => space)) + 1;',
       },
     ],
   },
@@ -63,9 +65,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: STATE_STORAGE,
-        before: 'this.#groups.empty(replica);\n    this.checkpoints.installed(',
-        after:
-          'if (!this.#installed.has(group)) this.#groups.empty(replica);\n    else replica.suspend(replica.machine);\n    this.checkpoints.installed(',
+        before: 'this.#groups.discardState(replica);\n    this.checkpoints.onSnapshotInstalled(',
+        after: `if (!this.#lastInstalled.has(group)) this.#groups.discardState(replica);
+    else replica.suspend(replica.machine);
+    this.checkpoints.onSnapshotInstalled(`,
       },
     ],
   },
@@ -77,8 +80,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RAFT_LOG,
-        before: 'const agrees = this.termAt(start.index) === start.term;',
-        after: 'const agrees = this.termAt(start.index) !== undefined;',
+        before: 'const hasMatchingEntry = this.termAt(start.index) === start.term;',
+        after: 'const hasMatchingEntry = this.termAt(start.index) !== undefined;',
       },
     ],
   },
@@ -101,7 +104,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       {
         file: CHECKPOINTS,
         before: '!this.isChanging(group) && !replica.suspended',
-        after: '!this.#writings.has(group)',
+        after: '!this.#running.has(group)',
       },
     ],
   },
@@ -112,8 +115,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RECEIVER,
-        before: 'if (sequence !== incoming.received + 1) return;',
-        after: 'if (sequence <= incoming.received) return;',
+        before: 'if (sequence !== incoming.receivedChunks + 1) return;',
+        after: 'if (sequence <= incoming.receivedChunks) return;',
       },
     ],
   },
@@ -136,14 +139,16 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       'A corrupt member continues in the term on its disk, so it helps an old leader commit entries that a leader elected with its lost vote overwrites.',
     source:
       'protocol-aware recovery, FAST 2018: a node that lost its hard state must not act in terms that it took part in',
-    edits: [{ file: RAFT_REPAIR, before: 'follow(s, Math.max(term, s.term),', after: 'follow(s, s.term,' }],
+    edits: [
+      { file: RAFT_REPAIR, before: 'becomeFollower(s, Math.max(term, s.term),', after: 'becomeFollower(s, s.term,' },
+    ],
   },
   {
     name: 'repair-after-hearing-one-member',
     description:
       "A corrupt member starts its repair after learning only one peer's term, although it may have voted for another peer in a later term.",
     source: 'protocol-aware recovery, FAST 2018',
-    edits: [{ file: REPAIR, before: '    if (this.unheard.length > 0) return;\n', after: '' }],
+    edits: [{ file: REPAIR, before: '    if (this.awaitedMembers.length > 0) return;\n', after: '' }],
   },
   {
     name: 'repair-over-before-its-target',
@@ -166,7 +171,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/raft/replication.ts',
-        before: '  if (reply.repairing && reply.match <= progress.match) progress.forget();\n',
+        before: '  if (reply.repairing && reply.match <= progress.match) progress.resetMatch();\n',
         after: '',
       },
     ],
@@ -179,8 +184,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/raft/election.ts',
-        before: "(s.vote === '' || s.vote === from) && s.role !== 'leader' && s.repair === null;",
-        after: "(s.vote === '' || s.vote === from) && s.role !== 'leader';",
+        before: "= (s.vote === '' || s.vote === from) && s.role !== 'leader' && s.repair === null;",
+        after: "= (s.vote === '' || s.vote === from) && s.role !== 'leader';",
       },
     ],
   },
@@ -192,8 +197,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/startup/open-data.ts',
-        before: 'writeIdentity(this.#world.files, data, this.#identity, (writeError) => {',
-        after: 'writeIdentity(this.#world.files, data, { ...this.#identity, repairing: [] }, (writeError) => {',
+        before: 'writeIdentity(this.#env.files, data, this.#identity, (writeError) => {',
+        after: 'writeIdentity(this.#env.files, data, { ...this.#identity, repairing: [] }, (writeError) => {',
       },
     ],
   },

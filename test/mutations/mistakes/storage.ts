@@ -27,9 +27,9 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LOG,
-        before: '      if (error) this.fail(error);\n      else if',
-        after:
-          '      if (error) current.file.sync((again) => (again ? this.fail(again) : this.advance(batch, length, () => done(places))));\n      else if',
+        before: '      if (error) this.#fail(error);\n      else if',
+        after: `      if (error) current.file.sync((again) => (again ? this.#fail(again) : this.#onBatchDurable(batch, length, () => done(locations))));
+      else if`,
       },
     ],
   },
@@ -39,14 +39,15 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       'After ENOSPC only the sync is retried, not the write, so the batch is acknowledged but lost in a power failure.',
     test: {
       file: 'test/unit/log-copy-on-write.test.ts',
-      title: 'acknowledges an append only once it is durable, after a sync lacked space',
+      title: 'acknowledges an append only once it is durable, after a sync failed for lack of space',
     },
     source: "PostgreSQL's fsync failures, 2018",
     edits: [
       {
         file: LOG,
-        before: 'this.current.file.write(position, bytes, (error) => {',
-        after: 'this.current.file.write(position, this.#writeFailures > 0 ? bytes.subarray(0, 0) : bytes, (error) => {',
+        before: 'this.#segment.file.write(position, bytes, (error) => {',
+        after:
+          'this.#segment.file.write(position, this.#writeFailures > 0 ? bytes.subarray(0, 0) : bytes, (error) => {',
       },
     ],
   },
@@ -54,7 +55,10 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     name: 'torn-batch-left-behind',
     description:
       'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
-    test: { file: 'test/unit/log-recovery.test.ts', title: 'keeps exactly the batches before, wherever it was cut' },
+    test: {
+      file: 'test/unit/log-recovery.test.ts',
+      title: 'keeps exactly the earlier write batches, for any truncation point',
+    },
     source: 'etcd: the tail of the log is zeroed before new writes',
     edits: [
       {
@@ -71,11 +75,12 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SCAN,
-        before: 'const finish = (torn_to: number) => done(null, { batches, next, last, end: at, torn_to });',
-        after: `const finish = (torn_to: number) => {
-    const torn = torn_to > at && batches > 1;
+        before:
+          'const finish = (tornEnd: number) => done(null, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd });',
+        after: `const finish = (tornEnd: number) => {
+    const torn = tornEnd > position && batchCount > 1;
     const cut = torn ? 1 : 0;
-    done(null, { batches: batches - cut, next: next === null ? null : next - cut, last, end: torn ? last : at, torn_to });
+    done(null, { batchCount: batchCount - cut, nextBatchNumber: nextBatchNumber === null ? null : nextBatchNumber - cut, lastBatchAt, end: torn ? lastBatchAt : position, tornEnd });
   };`,
       },
     ],
@@ -88,9 +93,9 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SCAN,
-        before:
-          "if (zeroSectors(bytes) <= head.zero_sectors) rot(at + where, 'a log record is corrupt');\n    else checkRest(",
-        after: 'if (where >= 0) finish(size);\n    else checkRest(',
+        before: `if (countZeroSectors(bytes) <= header.zero_sectors) failCorrupt(position + badOffset, 'a log record is corrupt');
+    else checkTail(`,
+        after: 'if (badOffset >= 0) finish(size);\n    else checkTail(',
       },
     ],
   },
@@ -102,7 +107,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       {
         file: RECORD,
         before:
-          '  if (bytes.readUInt32BE(0) !== crc32(bytes.subarray(4, length), seed(segment, offset))) return null;\n',
+          '  if (bytes.readUInt32BE(0) !== crc32(bytes.subarray(4, length), crcSeed(segment, offset))) return null;\n',
         after: '',
       },
     ],
@@ -115,7 +120,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEGMENT,
-        before: `        files.syncFolder(folder, (syncError) => {
+        before: `        files.syncFolder(directory, (syncError) => {
           if (syncError) file.close(() => done(syncError, null));
           else done(null, { id, size, path, file });
         });`,
@@ -131,8 +136,8 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RECOVER,
-        before: 'this.clear(found, () => file.read(scan.last, scan.end - scan.last, rewrite));',
-        after: 'this.clear(found, scan.end < 0 ? () => file.read(0, 0, rewrite) : done);',
+        before: 'this.#zeroTail(scanned, () => file.read(scan.lastBatchAt, scan.end - scan.lastBatchAt, rewrite));',
+        after: 'this.#zeroTail(scanned, scan.end < 0 ? () => file.read(0, 0, rewrite) : done);',
       },
     ],
   },
@@ -144,8 +149,8 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: REPLAY,
-        before: '    cutFrom(runs, first);\n',
-        after: '    if (runs.some((run) => first < run.first + run.count)) return null;\n',
+        before: '    truncateFrom(batches, first);\n',
+        after: '    if (batches.some((run) => first < run.first + run.count)) return null;\n',
       },
     ],
   },
@@ -157,16 +162,16 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: REPLAY,
-        before: '    cutFrom(runs, first);\n',
-        after: `    const behind = runs.findIndex((run) => run.first === first + count);
-    const ghosts = behind < 0 ? [] : runs.slice(behind);
-    cutFrom(runs, first);
+        before: '    truncateFrom(batches, first);\n',
+        after: `    const behind = batches.findIndex((run) => run.first === first + count);
+    const ghosts = behind < 0 ? [] : batches.slice(behind);
+    truncateFrom(batches, first);
 `,
       },
       {
         file: REPLAY,
-        before: 'runs.push({ ...head, place: record.place });',
-        after: 'runs.push({ ...head, place: record.place }, ...ghosts);',
+        before: 'batches.push({ ...header, location: record.location });',
+        after: 'batches.push({ ...header, location: record.location }, ...ghosts);',
       },
     ],
   },

@@ -18,8 +18,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SETTLEMENT,
-        before: 'if (delivery < current || stateOf(word) === STATES.lent)',
-        after: 'if (stateOf(word) === STATES.lent)',
+        before: 'if (delivery < current || stateOf(bits) === STATES.reserved)',
+        after: 'if (stateOf(bits) === STATES.reserved)',
       },
     ],
   },
@@ -30,8 +30,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MESSAGES,
-        before: 'this.first(CLOCKS.counted, time);',
-        after: 'this.first(CLOCKS.counted, Math.min(time, 0));',
+        before: 'this.#firstDueOnClock(CLOCKS.counted, time);',
+        after: 'this.#firstDueOnClock(CLOCKS.counted, Math.min(time, 0));',
       },
     ],
   },
@@ -43,8 +43,9 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: DISPATCH,
-        before: 'const fate = { word: withState(word, STATES.taken), due: until,',
-        after: 'const fate = { word: withState(word, STATES.taken), due: spot.chunk.fateOf(spot.slot).due || until,',
+        before: 'const record = { bits: withState(bits, STATES.taken), due: until,',
+        after:
+          'const record = { bits: withState(bits, STATES.taken), due: location.page.recordAt(location.slot).due || until,',
       },
     ],
   },
@@ -56,8 +57,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUE_COMMANDS,
-        before: 'if (spot !== undefined) completeJob(stock, queue, spot, at);',
-        after: 'if (spot !== undefined && how === ACKED.done) completeJob(stock, queue, spot, at);',
+        before: 'if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);',
+        after: 'if (location !== undefined && code === ACK_STATUS.done) completeJob(this.#lifecycle, queue, location, at);',
       },
     ],
   },
@@ -68,8 +69,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUE_COMMANDS,
-        before: 'if (release) releaseJob(this.stock, queue, spot, delay_ms ?? 0, at);',
-        after: 'if (release) completeJob(this.stock, queue, spot, at);',
+        before: 'if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);',
+        after: 'if (release) completeJob(this.#lifecycle, queue, location, at);',
       },
     ],
   },
@@ -80,8 +81,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUE_COMMANDS,
-        before: 'this.whyNoReceipts(queue, receipts) ?? this.whyNoEffects(products, at)',
-        after: 'this.whyNoEffects(products, at)',
+        before: 'this.#validateReceipts(queue, receipts) ?? this.#validateFollowUps(followUps, at)',
+        after: 'this.#validateFollowUps(followUps, at)',
       },
     ],
   },
@@ -90,7 +91,11 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     description: 'A transactional ack of an already completed message produces its follow-up messages again.',
     source: 'a past Concord bug',
     edits: [
-      { file: QUEUE_COMMANDS, before: '      if (judged.spot === undefined) return notFound(queue, id);\n', after: '' },
+      {
+        file: QUEUE_COMMANDS,
+        before: '      if (status.location === undefined) return messageNotFound(queue, id);\n',
+        after: '',
+      },
     ],
   },
   {
@@ -100,10 +105,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUE,
-        before:
-          'for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {\n      const first = this.levels[priority]?.first();',
-        after:
-          'for (let priority = PRIORITY.lowest; priority <= PRIORITY.highest; priority++) {\n      const first = this.levels[priority]?.first();',
+        before: `for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {
+      const message = this.#backlogsByPriority[priority]?.firstReady();`,
+        after: `for (let priority = PRIORITY.lowest; priority <= PRIORITY.highest; priority++) {
+      const message = this.#backlogsByPriority[priority]?.firstReady();`,
       },
     ],
   },
@@ -114,8 +119,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MESSAGE_LIFECYCLE,
-        before: 'mortal(due > 0 ? withState(NEW, STATES.delayed) : NEW,',
-        after: 'mortal(NEW,',
+        before: 'withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS,',
+        after: 'withExpiryFlag(NEW_BITS,',
       },
     ],
   },
@@ -126,13 +131,13 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: PRODUCE_HANDLER,
-        before: 'at.time + settings.of(queue).dedup_window_ms',
-        after: 'at.time + settings.of(queue).dedup_window_ms / 1000',
+        before: 'at.time + settings.get(queue).dedup_window_ms',
+        after: 'at.time + settings.get(queue).dedup_window_ms / 1000',
       },
       {
         file: 'node/services/queues/recent-ids.ts',
-        before: '+ this.windowOf(queue);',
-        after: '+ this.windowOf(queue) / 1000;',
+        before: '+ this.#windowOf(queue);',
+        after: '+ this.#windowOf(queue) / 1000;',
       },
     ],
   },
@@ -143,8 +148,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: DISPATCH,
-        before: 'concurrency - (messages.find(queue)?.in(STATES.taken) ?? 0)',
-        after: 'concurrency',
+        before: 'concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);',
+        after: 'concurrency;',
       },
     ],
   },
@@ -156,8 +161,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SETTLEMENT,
-        before: 'if (isUnconfirmed(word) && !stock.returned.unconfirmed(queue, spot.id)) {',
-        after: 'if (isUnconfirmed(word) && spot.id < 0) {',
+        before: 'if (isUnconfirmed(bits) && !lifecycle.quarantine.recordUnconfirmed(queue, location.id)) {',
+        after: 'if (isUnconfirmed(bits) && location.id < 0) {',
       },
     ],
   },
@@ -169,8 +174,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SETTLEMENT,
-        before: "if (alone) failJob(stock, queue, spot, 'lost', delay_ms, at);",
-        after: "if (spot.id > 0) failJob(stock, queue, spot, 'lost', delay_ms, at);",
+        before: "if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);",
+        after: "if (location.id > 0) failJob(lifecycle, queue, location, 'lost', delay_ms, at);",
       },
     ],
   },
@@ -182,18 +187,18 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MESSAGE_LIFECYCLE,
-        before: 'produce(queue: string, product: Product, { date, rules }: Instant)',
-        after: 'produce(queue: string, product: Product, { time: date, rules }: Instant)',
+        before: 'produce(queue: string, message: NewMessage, { date, rules }: Instant)',
+        after: 'produce(queue: string, message: NewMessage, { time: date, rules }: Instant)',
       },
       {
         file: 'node/services/messages/chunk.ts',
         before: 'return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;',
-        after: 'return state === STATES.gone ? CLOCKS.date : CLOCKS.counted;',
+        after: 'return state === STATES.removed ? CLOCKS.date : CLOCKS.counted;',
       },
     ],
     test: {
       file: 'test/simulation/lost-workers.test.ts',
-      title: 'comes after its delay, though all nodes were stopped meanwhile',
+      title: "counts the downtime of all nodes towards a job's delay",
     },
   },
 ];
