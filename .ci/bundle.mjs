@@ -45,8 +45,8 @@ const WITHOUT_MSGPACKR = {
 const GENERATED_TEXT = {
   name: 'generated text',
   setup({ onLoad }) {
-    onLoad({ filter: /\/client\/session\/deputy\/text\.ts$/ }, async () => {
-      return { contents: await readFile('dist/protocol/client/session/deputy/text.js', 'utf8') };
+    onLoad({ filter: /\/protocol\/client\/keepalive\/thread-source\.ts$/ }, async () => {
+      return { contents: await readFile('dist/protocol/client/keepalive/thread-source.js', 'utf8') };
     });
   },
 };

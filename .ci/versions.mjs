@@ -5,13 +5,21 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 
 const VERSIONS = [20, 22, 24];
-const TESTS = {
-  unit: 'codec connection-tcp files held-files metrics-process node-config packed-rows state-store table tcp',
-  integration: 'keeper-orders line-mode with-lock',
-};
-const files = Object.entries(TESTS).flatMap(([directory, names]) =>
-  names.split(' ').map((name) => `dist/test/${directory}/${name}.test.js`),
-);
+const files = [
+  'dist/test/unit/codec.test.js',
+  'dist/test/unit/connection-tcp.test.js',
+  'dist/test/unit/files.test.js',
+  'dist/test/unit/held-files.test.js',
+  'dist/test/unit/metrics-process.test.js',
+  'dist/test/unit/node-config.test.js',
+  'dist/test/unit/packed-rows.test.js',
+  'dist/test/unit/state-store.test.js',
+  'dist/test/unit/table.test.js',
+  'dist/test/unit/tcp.test.js',
+  'dist/test/integration/keeper-orders.test.js',
+  'dist/test/integration/line-mode.test.js',
+  'dist/test/integration/with-lock.test.js',
+];
 
 /** Returns true if that version of Node.js exits with status 0 for these arguments. */
 function succeeds(version, args) {

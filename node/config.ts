@@ -4,18 +4,14 @@ import { isIPv4, isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Command } from 'commander';
 import { parse } from 'yaml';
-import { formatAddress, isAddress, parseAddress } from '../protocol/address.js';
-import { ConcordError } from '../protocol/errors.js';
-import { LIMITS } from '../protocol/limits.js';
-import { formatQuantity, unitOf } from '../protocol/quantity.js';
-import { ownValue } from '../protocol/records.js';
+import { formatQuantity, unitOf } from '../protocol/config/quantity.js';
 import {
   findStrayPathText,
   findStrayText,
   quoteForPasting,
   unquote,
   unquotedAddressHint,
-} from '../protocol/setting-text.js';
+} from '../protocol/config/setting-text.js';
 import {
   ALL_SETTINGS,
   ENV_VAR_PREFIX,
@@ -25,8 +21,12 @@ import {
   type SettingValues,
   toEnvVarName,
   toFlagName,
-} from '../protocol/settings.js';
-import { decodeTextFile } from '../protocol/text.js';
+} from '../protocol/config/settings.js';
+import { ConcordError } from '../protocol/errors.js';
+import { LIMITS } from '../protocol/limits.js';
+import { formatAddress, isAddress, parseAddress } from '../protocol/platform/address.js';
+import { ownValue } from '../protocol/util/records.js';
+import { decodeTextFile } from '../protocol/util/text-decoding.js';
 import { resolvePath } from './setting-paths.js';
 import { type ParsedSetting, parseSetting, validateSetting } from './setting-values.js';
 

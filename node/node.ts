@@ -1,8 +1,9 @@
 /** A Concord node: starts and stops its subsystems, routes their input, and drives them in each loop iteration. */
-import type { CloseReason, Connection } from '../protocol/connection.js';
+
 import { ConcordError } from '../protocol/errors.js';
-import type { Message } from '../protocol/messages.js';
-import type { NodeState } from '../protocol/node-state.js';
+import type { NodeState } from '../protocol/schema/node-state.js';
+import type { CloseReason, Connection } from '../protocol/wire/connection.js';
+import type { Message } from '../protocol/wire/messages.js';
 import { isCachePeerMessage } from './cache/keeping.js';
 import type { NodeCache } from './cache/node-cache.js';
 import type { NodeFiles } from './files/node-files.js';

@@ -1,9 +1,9 @@
 /** The main program of a node process. Modules that only some nodes need are imported lazily, for a fast start. */
 import { readFileSync, writeSync } from 'node:fs';
 import { createServer, Socket } from 'node:net';
-import { parseAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
-import { lockDirectory } from '../protocol/folder-lock.js';
+import { parseAddress } from '../protocol/platform/address.js';
+import { lockDirectory } from '../protocol/platform/directory-lock.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { CACHE_SETTINGS } from './cache/node-cache.js';
 import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config.js';

@@ -1,8 +1,8 @@
 /** Resolves the path settings of a node to absolute paths. */
 import { existsSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { findStrayPathText, quoteForPasting } from '../protocol/setting-text.js';
-import { LOG_TO_STDOUT, type SettingName } from '../protocol/settings.js';
+import { findStrayPathText, quoteForPasting } from '../protocol/config/setting-text.js';
+import { LOG_TO_STDOUT, type SettingName } from '../protocol/config/settings.js';
 
 const STANDARD_OUTPUT_NAMES: ReadonlySet<string> = new Set([LOG_TO_STDOUT, '-', '/dev/stdout']);
 

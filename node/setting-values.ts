@@ -1,12 +1,12 @@
 /** Parses and validates the value of a setting. */
 
-import { isAddress } from '../protocol/address.js';
+import { type BaseUnit, describeUnits, parseQuantity, unitOf } from '../protocol/config/quantity.js';
+import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../protocol/config/settings.js';
 import { LIMITS } from '../protocol/limits.js';
-import { type BaseUnit, describeUnits, parseQuantity, unitOf } from '../protocol/quantity.js';
-import { ownValue } from '../protocol/records.js';
-import { ZONE_PATTERN, ZONE_RULE } from '../protocol/replication.js';
-import { NODE_ID_PATTERN, NODE_ID_RULE } from '../protocol/services/cluster.js';
-import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../protocol/settings.js';
+import { isAddress } from '../protocol/platform/address.js';
+import { ZONE_PATTERN, ZONE_RULE } from '../protocol/schema/primitives/replication.js';
+import { NODE_ID_PATTERN, NODE_ID_RULE } from '../protocol/schema/services/cluster.js';
+import { ownValue } from '../protocol/util/records.js';
 
 /** A parsed but not yet validated setting value, or an Error that describes the expected syntax. */
 export type ParsedSetting = unknown;

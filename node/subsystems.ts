@@ -1,7 +1,7 @@
 /** Creates the subsystems of a node and connects them to each other. */
-import { encode } from '../protocol/codec.js';
+import { encode } from '../protocol/encoding/codec.js';
 import type { ConcordError } from '../protocol/errors.js';
-import { FILE_SERVICE } from '../protocol/services/files.js';
+import { FILE_SERVICE } from '../protocol/schema/services/files.js';
 import { CACHE_SETTINGS, NodeCache } from './cache/node-cache.js';
 import { RecallLimit } from './cache/recall-limit.js';
 import { RenewalGate } from './cache/renewal-gate.js';

@@ -4,8 +4,8 @@
  * ending suffices. When a timer fires, the node reads its sockets first: after an event loop stall, expired timers
  * would otherwise run before heartbeats that have already arrived.
  */
-import type { Scheduler, Timer } from '../protocol/env.js';
-import { DurationHistogram } from '../protocol/histogram.js';
+import type { Scheduler, Timer } from '../protocol/platform/env.js';
+import { DurationHistogram } from '../protocol/util/histogram.js';
 
 export interface MainLoopHandlers {
   /** Called when a deadline has passed and no input is waiting. */

@@ -1,7 +1,7 @@
 /** The production environment of a node: this machine's clocks, sockets, randomness, files and state stores. */
 
-import type { Network } from '../protocol/env.js';
-import { realEnv } from '../protocol/tcp.js';
+import type { Network } from '../protocol/platform/env.js';
+import { realEnv } from '../protocol/platform/real-env.js';
 import { createLmdbStores } from './storage/lmdb-store.js';
 import { createProcessProbe } from './world/process.js';
 import { realFileSystem } from './world/real-files.js';

@@ -1,5 +1,5 @@
 /** Polls the focused group's latest Raft log entries while the Raft panel is open, up to the displayed time. */
-import type { Timer } from '../protocol/env.js';
+import type { Timer } from '../protocol/platform/env.js';
 import type { ScreenStore } from './runner.js';
 import type { ScreenContext } from './session/context.js';
 import { focusedGroup } from './session/selectors.js';

@@ -3,14 +3,18 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { parse } from 'yaml';
-import { isAddress } from '../protocol/address.js';
+import {
+  filterValidAddresses,
+  MEMBER_ADDRESSES_FILE,
+  readMemberAddresses,
+} from '../protocol/config/member-addresses.js';
+import { unquotedAddressHint } from '../protocol/config/setting-text.js';
 import { ConcordError } from '../protocol/errors.js';
-import { filterValidAddresses, MEMBER_ADDRESSES_FILE, readMemberAddresses } from '../protocol/member-addresses.js';
-import { parseSecrets } from '../protocol/secret-text.js';
-import { unquotedAddressHint } from '../protocol/setting-text.js';
-import { describeSystemError } from '../protocol/system-message.js';
-import { decodeTextFile, TextDecodingError } from '../protocol/text.js';
+import { isAddress } from '../protocol/platform/address.js';
+import { describeSystemError } from '../protocol/platform/system-error.js';
+import { parseSecrets } from '../protocol/secrets/secret-text.js';
 import { keyIdOf } from '../protocol/tls/chain.js';
+import { decodeTextFile, TextDecodingError } from '../protocol/util/text-decoding.js';
 import { homeDirectory } from './cluster/user-folder.js';
 import { findClosestName } from './grammar/nearest.js';
 import { readSecretFile } from './session/secret-file.js';

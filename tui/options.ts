@@ -1,7 +1,7 @@
 /** The global options of `concord`, which can precede or follow a command. */
 import { type Command, InvalidArgumentError } from 'commander';
-import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
+import { isAddress } from '../protocol/platform/address.js';
 import type { FaultMode } from './cluster/types.js';
 import { parseWaitTime } from './grammar/value.js';
 import type { LoginSource } from './session/login.js';

@@ -5,14 +5,18 @@
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { parse } from 'yaml';
-import { formatAddress, isAddress, parseAddress } from '../protocol/address.js';
+import {
+  filterValidAddresses,
+  MEMBER_ADDRESSES_FILE,
+  readMemberAddresses,
+} from '../protocol/config/member-addresses.js';
+import { parseQuantity } from '../protocol/config/quantity.js';
+import { unquote } from '../protocol/config/setting-text.js';
+import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../protocol/config/settings.js';
 import { ConcordError } from '../protocol/errors.js';
-import { filterValidAddresses, MEMBER_ADDRESSES_FILE, readMemberAddresses } from '../protocol/member-addresses.js';
-import { parseQuantity } from '../protocol/quantity.js';
-import { unquote } from '../protocol/setting-text.js';
-import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../protocol/settings.js';
-import { decodeTextFile } from '../protocol/text.js';
+import { formatAddress, isAddress, parseAddress } from '../protocol/platform/address.js';
 import type { CertificatePaths } from '../protocol/tls/certificate-files.js';
+import { decodeTextFile } from '../protocol/util/text-decoding.js';
 import { tryOr } from './control-flow.js';
 import type { LoginSource } from './session/login.js';
 

@@ -1,11 +1,12 @@
 /** Chooses the backup replica that holds this cache's unflushed writes, and holds such writes for other caches. */
-import { CallbackTimer } from '../../protocol/alarms.js';
-import type { CacheController } from '../../protocol/client/cache/controller.js';
+
 import type { CacheHost } from '../../protocol/client/cache/host.js';
-import type { LineRecord } from '../../protocol/client/cache/line.js';
-import type { RecallNotice } from '../../protocol/client/cache/wire.js';
-import { decodeBackupRecord, encodeBackupRecord } from '../../protocol/client/cache/wire.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
+import type { LineRecord } from '../../protocol/coherence/cache-line.js';
+import type { CacheController } from '../../protocol/coherence/controller.js';
+import type { RecallNotice } from '../../protocol/coherence/wire.js';
+import { decodeBackupRecord, encodeBackupRecord } from '../../protocol/coherence/wire.js';
+import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import { BackupRecords } from './backups.js';
 import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './stops.js';
 import { OrphanFlusher, type PeerLiveness } from './unheard.js';

@@ -1,17 +1,18 @@
 /** The node's cache: serves the cache reads and writes of clients. */
-import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/alarms.js';
+
 import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
-import type { CacheLine, LineRecord } from '../../protocol/client/cache/line.js';
-import { decodeCacheWrite, type RecallNotice, unpooled } from '../../protocol/client/cache/wire.js';
-import { HopTracer } from '../../protocol/client/session/hops.js';
-import { encode } from '../../protocol/codec.js';
-import type { Env } from '../../protocol/env.js';
+import { HopTracer } from '../../protocol/client/session/hop-tracer.js';
+import type { CacheLine, LineRecord } from '../../protocol/coherence/cache-line.js';
+import { decodeCacheWrite, type RecallNotice, unpooled } from '../../protocol/coherence/wire.js';
+import { SETTINGS } from '../../protocol/config/settings.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { requestCodeOf } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { requestCodeOf } from '../../protocol/fields.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import type { CacheState } from '../../protocol/node-state.js';
-import { type LineState, READ_FLAGS } from '../../protocol/services/cache.js';
-import { SETTINGS } from '../../protocol/settings.js';
+import type { Env } from '../../protocol/platform/env.js';
+import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
+import type { CacheState } from '../../protocol/schema/node-state.js';
+import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import { type Client, sendFailure, toFailureFields } from '../network/client.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './keeping.js';
 import { cacheState, parseCacheAdminRequest } from './orders.js';

@@ -1,10 +1,10 @@
 /** The admin requests for this node's cache: `cache`, `lines` and `evict`. */
-import type { EvictionPolicyName } from '../../protocol/client/cache/actions.js';
-import type { CacheController } from '../../protocol/client/cache/controller.js';
-import { FieldError, oneOf, text, u53 } from '../../protocol/fields.js';
+import type { EvictionPolicyName } from '../../protocol/coherence/actions.js';
+import type { CacheController } from '../../protocol/coherence/controller.js';
+import { FieldError, oneOf, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { CacheLine, CacheState } from '../../protocol/node-state.js';
-import type { LineState } from '../../protocol/services/cache.js';
+import type { CacheLine, CacheState } from '../../protocol/schema/node-state.js';
+import type { LineState } from '../../protocol/schema/services/cache.js';
 
 const LISTED_LINES_MAX = 1000;
 

@@ -5,8 +5,9 @@
  * the coordination leader stops renewing the session (`RenewalGate`), and expiry frees the cache lines. If a session's
  * TTL is longer than a cache's, `line.reclaim` takes its cache lines, and the session stays open.
  */
-import { OVERDUE_SESSIONS_MAX } from '../../protocol/messages.js';
-import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/services/cache.js';
+
+import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
+import { OVERDUE_SESSIONS_MAX } from '../../protocol/wire/messages.js';
 import type { Replica } from '../replicas/replica.js';
 import { CoherenceService } from '../services/cache/lines.js';
 import type { SessionsProvider } from '../services/sessions.js';

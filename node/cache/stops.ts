@@ -4,7 +4,7 @@
  * log, or in two caches that stay up and keep a majority.
  */
 import type { CacheHost } from '../../protocol/client/cache/host.js';
-import type { MessageOf } from '../../protocol/messages.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 
 /** Interval at which a stopping node asks its peers whether they still need it. */
 const QUERY_INTERVAL_MS = 20;

@@ -2,8 +2,9 @@
  * Flushes the backup records of an unresponsive cache to the Raft log immediately, because a second failure would lose
  * them. The owner may still be alive, so its cache lines are granted to no other cache until its session ends.
  */
-import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
+
 import type { CacheHost } from '../../protocol/client/cache/host.js';
+import { CallbackTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
 import type { BackupRecords } from './backups.js';
 
 /** A member is unresponsive after this time without a message. Leaders send a message four times per second. */

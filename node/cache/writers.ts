@@ -1,6 +1,6 @@
 /** Deduplicates the cache writes sent to this node, so that a write resent on another connection runs only once. */
-import { deleteOldest } from '../../protocol/maps.js';
-import type { MessageOf } from '../../protocol/messages.js';
+import { deleteOldest } from '../../protocol/util/maps.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 
 export type CacheWriteOutcome = MessageOf<'reply'> | MessageOf<'failure'>;
 

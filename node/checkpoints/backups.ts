@@ -2,8 +2,8 @@
  * Exports the state of Raft groups for a backup, in parts that the client requests one by one. Each group's export is a
  * consistent view as of its start, and includes every write acknowledged before then.
  */
-import type { FileRoot } from '../../protocol/backup-chunks.js';
-import { decode } from '../../protocol/codec.js';
+import type { FileRoot } from '../../protocol/backup/backup-chunks.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupId } from '../raft/types.js';
 import { isContainable } from '../replicas/stop.js';

@@ -3,7 +3,7 @@
  * whole log. Only entries that a flushed checkpoint covers are compacted, and some are kept for briefly absent members.
  */
 
-import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { CheckpointView } from '../services/cut.js';

@@ -6,7 +6,7 @@
  * A replica that has left its group receives no entries, so it cannot vote, even across restarts, until it rejoins.
  * With an empty log, it could help elect a node that never learned of its own removal.
  */
-import type { Message } from '../../protocol/messages.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 

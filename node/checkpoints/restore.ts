@@ -1,5 +1,5 @@
 /** Restores a state machine from a checkpoint, reading a slice of rows from the state store per loop iteration. */
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';

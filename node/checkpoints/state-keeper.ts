@@ -1,6 +1,7 @@
 /** Manages a node's stored Raft state: checkpoints, snapshot transfers, repair, and eviction of message bodies. */
-import type { Message } from '../../protocol/messages.js';
-import type { Damage, Installed, RepairState } from '../../protocol/node-state.js';
+
+import type { Damage, Installed, RepairState } from '../../protocol/schema/node-state.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { RecoveredStorage } from '../groups/group-core.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { GroupId, NodeId } from '../raft/types.js';

@@ -1,5 +1,5 @@
 /** A replica's counters and histograms, which are read when metrics are requested. */
-import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
 import type { ElectionCounts } from './leadership.js';
 import type { RequestCounts } from './tally.js';
 

@@ -1,5 +1,5 @@
 /** Counts requests by operation and outcome. */
-import { findOperation } from '../../protocol/operations.js';
+import { findOperation } from '../../protocol/schema/operations.js';
 
 export const REQUEST_OUTCOMES = { done: 0, refused: 1, pending: 2, failed: 3, unknown: 4 } as const;
 export type RequestOutcomeCode = (typeof REQUEST_OUTCOMES)[keyof typeof REQUEST_OUTCOMES];

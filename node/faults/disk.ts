@@ -1,5 +1,5 @@
 /** Wraps the file system of a node, so that tests and drills can fill its disk or slow its syncs. */
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { fileError, runInParallel } from '../world/done.js';
 import type { Callback, File, FileSystem, OpenOptions } from '../world/world.js';
 

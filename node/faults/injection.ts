@@ -1,10 +1,15 @@
 /** Admin requests that inject faults for tests and drills. Any client could send them, so they require --faults. */
 import { isAbsolute, join, normalize } from 'node:path';
+import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Fault } from '../../protocol/node-state.js';
-import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import type { Fault } from '../../protocol/schema/node-state.js';
+import {
+  type DeclaredOperation,
+  findOperation,
+  OPERATIONS,
+  type OperationName,
+} from '../../protocol/schema/operations.js';
 import { LinkFaultInjector } from '../network/faulty-links.js';
 import type { Environment, FileSystem } from '../world/world.js';
 import { FaultyFiles, flipBit } from './disk.js';

@@ -1,8 +1,8 @@
 /** Computes the file version that an append creates. With a cached hash state, only the new bytes are processed. */
-import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
+import { ResumableSha256 } from '../../protocol/client/files/resumable-sha256.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { LruCache } from '../../protocol/maps.js';
-import { HASH_BYTES } from '../../protocol/services/files.js';
+import { HASH_BYTES } from '../../protocol/schema/services/files.js';
+import { LruCache } from '../../protocol/util/maps.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import { CHUNK_BYTES, type ChunkHash, hashChunk, hasIndex, splitChunkHashes } from './chunks.js';
 import type { ChunkFetcher } from './fetching.js';

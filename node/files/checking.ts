@@ -1,5 +1,5 @@
 /** Checks that the chunks of files are present and intact, and fetches missing or corrupt chunks from other nodes. */
-import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { forEachLimited } from '../world/done.js';

@@ -2,7 +2,7 @@
  * Stores this node's file chunks in packs, with an in-memory index. Chunks that arrive while a pack is being written go
  * into the next pack. A write completes only when both the pack's bytes and its name are durable.
  */
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { fileError, forEachLimited } from '../world/done.js';
 import type { Callback, FileError, FileSystem } from '../world/world.js';
 import { CHUNK_BYTES, type ChunkHash, formatChunkHash, matchesChunkHash } from './chunks.js';

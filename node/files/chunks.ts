@@ -1,6 +1,6 @@
 /** Chunk hashes and chunk indexes. A chunk's ID is its SHA-256, as the binary string that file rows use. */
 import { createHash } from 'node:crypto';
-import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../protocol/schema/services/files.js';
 import { hashToBuffer } from '../services/files/rows.js';
 
 export type ChunkHash = string;

@@ -1,5 +1,5 @@
 /** Caches which nodes recently confirmed which chunks, so that they need not be queried again after an upload. */
-import { deleteOldest, getOrInsert } from '../../protocol/maps.js';
+import { deleteOldest, getOrInsert } from '../../protocol/util/maps.js';
 import type { ChunkHash } from './chunks.js';
 
 /** Maximum number of tracked chunks: enough for several files of any size. */

@@ -1,6 +1,6 @@
 /** Hashes appended chunks. While the parent chunk's hash state is cached, only the appended bytes are hashed. */
 import { createHash, type Hash } from 'node:crypto';
-import { LruCache } from '../../protocol/maps.js';
+import { LruCache } from '../../protocol/util/maps.js';
 import type { ChunkHash } from './chunks.js';
 import type { ChunkPrefix } from './pack.js';
 

@@ -1,12 +1,13 @@
 /** This node's file contents: serves chunk requests from clients and peers, and fetches the chunks that it lacks. */
-import { CallbackTimer } from '../../protocol/alarms.js';
-import { decode } from '../../protocol/codec.js';
-import type { Env } from '../../protocol/env.js';
-import type { Envelope } from '../../protocol/envelope.js';
+
+import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import { findOperation } from '../../protocol/operations.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import type { Env } from '../../protocol/platform/env.js';
+import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
+import { findOperation } from '../../protocol/schema/operations.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import { type Client, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import type { FileSystem as Disk } from '../world/world.js';

@@ -1,13 +1,14 @@
 /** Reads and writes chunks on other nodes, over separate client connections so that chunks never delay heartbeats. */
-import type { TimerHeap } from '../../protocol/alarms.js';
+
 import type { Link } from '../../protocol/client/links/link.js';
 import type { LinkPool, LinksWatcher } from '../../protocol/client/links/links.js';
-import { Queries, Query } from '../../protocol/client/session/ask.js';
-import type { Env } from '../../protocol/env.js';
+import { Queries, Query } from '../../protocol/client/session/query.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { getOrInsert } from '../../protocol/maps.js';
-import type { Message } from '../../protocol/messages.js';
-import { FILE_CLIENT_PREFIX } from '../../protocol/services/files.js';
+import type { Env } from '../../protocol/platform/env.js';
+import type { TimerHeap } from '../../protocol/platform/timer-heap.js';
+import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
+import { getOrInsert } from '../../protocol/util/maps.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { hashToBuffer } from '../services/files/rows.js';
 import type { ChunkData } from './pack.js';
 

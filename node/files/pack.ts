@@ -11,7 +11,7 @@
  * In a CPK2 pack, a chunk that is stored whole has an all-zero parent hash and uses 0 parent bytes.
  */
 import { crc32 } from 'node:zlib';
-import { HASH_BYTES } from '../../protocol/services/files.js';
+import { HASH_BYTES } from '../../protocol/schema/services/files.js';
 import { hashToBuffer, hashToString } from '../services/files/rows.js';
 import { type ChunkHash, matchesChunkHash } from './chunks.js';
 

@@ -1,5 +1,5 @@
 /** Maps each chunk to its location on disk. An appended chunk has several pieces: its own and its ancestors'. */
-import { addCount } from '../../protocol/maps.js';
+import { addCount } from '../../protocol/util/maps.js';
 import type { ChunkHash } from './chunks.js';
 import type { ChunkPrefix, PackEntry } from './pack.js';
 import { type Pack, PackSet } from './packs.js';

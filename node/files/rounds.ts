@@ -1,5 +1,5 @@
 /** Schedules the periodic work on a node's chunks: garbage collection and scrubbing. */
-import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { type Scrubber, ScrubFindings, type Throttle } from './checking.js';
 import type { GarbageCollector, GarbageCollectorHost } from './collecting.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';

@@ -1,5 +1,5 @@
 /** How long a node keeps unreferenced chunks, for uploads in progress and for readers of removed versions. */
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { FILE_LIMITS } from '../services/files/files.js';
 import type { MachineLimits } from '../services/machines.js';
 

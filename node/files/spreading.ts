@@ -1,6 +1,6 @@
 /** Replicates a file's chunks to enough nodes, including this one if possible, before the file is committed. */
 import { ConcordError } from '../../protocol/errors.js';
-import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/services/files.js';
+import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { CopyQuorum } from '../services/files/files.js';
 import { hashToBuffer } from '../services/files/rows.js';
 import { forEachLimited } from '../world/done.js';

@@ -3,8 +3,8 @@
  * chunk. The file is valid only for the next start. After a crash it is missing or stale, and all chunks count as used.
  */
 import { crc32 } from 'node:zlib';
-import { decode, encode } from '../../protocol/codec.js';
-import { bytes, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { bytes, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import type { FileSystem } from '../world/world.js';
 import type { SavedGraceBucket } from './touched.js';
 

@@ -1,5 +1,5 @@
 /** Serializes appends to each file, so that each writer appends to the version that the previous writer committed. */
-import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
 
 /** Maximum wait for the previous writer's commit, because that writer may have exited or been disconnected. */
 const COMMIT_TIMEOUT_MS = 1000;

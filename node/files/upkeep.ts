@@ -2,9 +2,10 @@
  * Fetches the chunks of all file versions to this node, and reports which versions it has. Version numbers increase, so
  * the scan resumes at the last checked version, and the work is proportional to what is new or missing.
  */
-import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
+
 import type { ConcordError } from '../../protocol/errors.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { CallbackTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { forEachLimited } from '../world/done.js';

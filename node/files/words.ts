@@ -1,8 +1,9 @@
 /** Admin requests for file contents: `locate`, and the slow `verify`, `repair` and `scrub`, which clients poll. */
-import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
+
+import { flag, text } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { flag, text } from '../../protocol/fields.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { type Scrubber, ScrubFindings, type ScrubOptions } from './checking.js';

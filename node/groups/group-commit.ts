@@ -1,5 +1,5 @@
 /** Group commit: writes the pending writes of all Raft groups as one batch, and collects the next during the sync. */
-import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { EntryBatch } from '../raft/run.js';
 import type { LogLocation, WriteAheadLog, WriteBatch } from '../storage/log.js';

@@ -1,5 +1,5 @@
 /** Creates a Raft group's consensus core from the hard state, log and checkpoint that were recovered from disk. */
-import type { Damage } from '../../protocol/node-state.js';
+import type { Damage } from '../../protocol/schema/node-state.js';
 import { readConfiguration } from '../raft/configuration.js';
 import { RaftGroup } from '../raft/group.js';
 import { decodeEntryBatch } from '../raft/run.js';

@@ -1,8 +1,9 @@
 /** Drives all replicas of a node through the steps of a loop iteration: propose, take the output, apply. */
-import type { Envelope } from '../../protocol/envelope.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { majorityOf } from '../../protocol/replication.js';
-import { shardGroupNames } from '../../protocol/shards.js';
+
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { shardGroupNames } from '../../protocol/schema/shards.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
 import { ElectionCounts } from '../counts/leadership.js';
 import { ReplicaCounts } from '../counts/replica-counts.js';
 import { SlowestItems } from '../counts/slowest.js';

@@ -1,5 +1,5 @@
 /** Creates the state machines of a node's Raft groups, and connects them to the state store. */
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { GroupId } from '../raft/types.js';
 import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';
 import { keyPrefixOf } from '../services/cut.js';

@@ -4,8 +4,8 @@
  * the leader acts on a difference: it repeats the comparison and rebuilds one replica at a time.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import type { ComparisonResult, ReplicaDifference } from '../../protocol/node-state.js';
+import type { ComparisonResult, ReplicaDifference } from '../../protocol/schema/node-state.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { DIGEST_VERSION, type TableHashes } from '../services/digest.js';

@@ -1,7 +1,7 @@
 /** Limits the effect of software bugs on a node. Routes events and messages to replica recovery and comparison. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message } from '../../protocol/messages.js';
-import type { GroupState } from '../../protocol/node-state.js';
+import type { GroupState } from '../../protocol/schema/node-state.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { errorText, isContainable } from '../replicas/stop.js';

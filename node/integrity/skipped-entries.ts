@@ -3,7 +3,7 @@
  * member that was down or joins later therefore learns of the skip before it learns that the entry is committed, and
  * skips the entry even if it no longer throws in that member's release.
  */
-import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
+import { SKIPPED_ENTRIES_MAX } from '../../protocol/wire/messages.js';
 import type { SkippedEntry } from '../storage/identity.js';
 
 export type SaveSkipped = (entries: readonly SkippedEntry[], done: () => void) => void;

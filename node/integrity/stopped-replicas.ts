@@ -5,8 +5,8 @@
  * wait until an operator skips that entry.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import type { ReplicaStop } from '../../protocol/node-state.js';
+import type { ReplicaStop } from '../../protocol/schema/node-state.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { createReplicaStop, isContainable } from '../replicas/stop.js';

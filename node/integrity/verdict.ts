@@ -1,5 +1,5 @@
 /** Pure functions that evaluate the state digests of a Raft group's replicas. */
-import type { ComparisonResult, ReplicaDifference } from '../../protocol/node-state.js';
+import type { ComparisonResult, ReplicaDifference } from '../../protocol/schema/node-state.js';
 import { allMembers, isQuorum } from '../raft/quorum.js';
 import type { Configuration, NodeId } from '../raft/types.js';
 import type { TableHashes } from '../services/digest.js';

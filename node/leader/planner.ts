@@ -2,7 +2,7 @@
  * Plans the cron schedules of a shard. If a schedule is new or has just run, the leader proposes an entry with its next
  * run time. A new leader, or one whose wall clock was set back, also reviews all existing plans.
  */
-import { clipText } from '../../protocol/fields.js';
+import { clipText } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import {

@@ -7,7 +7,7 @@
  * allowed, and before every later command. The entry can be lost with its leader. A new leader therefore proposes
  * nothing until it has applied its log and checked all claims against the current permissions.
  */
-import { getOrInsert } from '../../protocol/maps.js';
+import { getOrInsert } from '../../protocol/util/maps.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { encodeRevokeEntries, type Revocation } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';

@@ -1,7 +1,8 @@
 /** Keeps this node's address on the cluster map equal to the address in its settings. */
-import { parseAddress } from '../../protocol/address.js';
-import { encode } from '../../protocol/codec.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+
+import { encode } from '../../protocol/encoding/codec.js';
+import { parseAddress } from '../../protocol/platform/address.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Network, NetworkOptions } from './network.js';
 

@@ -18,7 +18,7 @@
  */
 
 import { ConcordError } from '../../protocol/errors.js';
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
 
 /** What a peer reports about itself in its `hello`, `welcome` or `introduction` message. */

@@ -1,10 +1,10 @@
 /** The interface through which request handlers use a client's connection. */
-import type { HopTracer } from '../../protocol/client/session/hops.js';
+import type { HopTracer } from '../../protocol/client/session/hop-tracer.js';
+import { clipText } from '../../protocol/encoding/fields.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import type { AccessRequirement } from '../../protocol/rights.js';
+import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 
 /** An authenticated user, and the SHA-256 of the secret that the client presented. */
 export interface Login {

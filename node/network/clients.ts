@@ -1,11 +1,12 @@
 /** Client connections, their in-flight requests, and the limits at which the node stops reading from them. */
-import { type Connection, createTrafficCounters } from '../../protocol/connection.js';
-import type { Scheduler } from '../../protocol/env.js';
+
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Message } from '../../protocol/messages.js';
-import { isCacheClient } from '../../protocol/services/cache.js';
-import { FILE_CLIENT_PREFIX } from '../../protocol/services/files.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
+import { isCacheClient } from '../../protocol/schema/services/cache.js';
+import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
+import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { ByteBudget } from './budget.js';
 import { type Client, type Login, type RequestDescription, type RequestTrace, toFailureFields } from './client.js';
 import { OpenRequests } from './open-requests.js';

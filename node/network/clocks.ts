@@ -3,7 +3,7 @@
  * sampled periodically. Between samples, and while a link is down, its time is extrapolated with this node's monotonic
  * clock. A slow response is discarded, because its time may be stale.
  */
-import type { WrongClocks } from '../../protocol/node-state.js';
+import type { WrongClocks } from '../../protocol/schema/node-state.js';
 import { quorumTime } from '../raft/quorum.js';
 import type { Configuration } from '../raft/types.js';
 

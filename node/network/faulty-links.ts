@@ -1,6 +1,6 @@
 /** Injects link faults, if the node allows it. Messages are delayed or dropped silently, and connections stay open. */
-import type { Random, Scheduler, Timer } from '../../protocol/env.js';
-import type { Message } from '../../protocol/messages.js';
+import type { Random, Scheduler, Timer } from '../../protocol/platform/env.js';
+import type { Message } from '../../protocol/wire/messages.js';
 
 /** Maximum number of delayed messages per link. Further messages are dropped, as by a congested router. */
 export const DELAYED_MESSAGES_MAX = 65_536;

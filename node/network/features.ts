@@ -1,5 +1,5 @@
 /** The `name:value` features that members exchange in `hello` and `welcome`. Every release ignores unknown names. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { ENTRIES_VERSION } from '../raft/run.js';
 import type { Identity } from '../storage/identity.js';
 import { entryVersionOf, findOutdatedMember, type VersionSources } from './outdated.js';

@@ -1,5 +1,5 @@
 /** Exchanges status with the connected members: free disk space, catch-up after startup, clocks and addresses. */
-import type { Message } from '../../protocol/messages.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { Environment } from '../world/world.js';
 import type { MemberClocks } from './clocks.js';
 import type { MemberFeatures } from './features.js';

@@ -1,6 +1,6 @@
 /** Records why this node cannot reach each member, for the node's status and its log. */
-import type { Scheduler } from '../../protocol/env.js';
-import type { LinkFailure } from '../../protocol/node-state.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
+import type { LinkFailure } from '../../protocol/schema/node-state.js';
 
 /** Minimum interval between two log lines about the same unreachable member. */
 const LOG_INTERVAL_MS_MIN = 5000;

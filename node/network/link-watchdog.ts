@@ -1,7 +1,8 @@
 /** Closes unresponsive links, which TCP keeps for 15 minutes and retries only once a minute after a long partition. */
-import type { Connection } from '../../protocol/connection.js';
-import { startDeadline } from '../../protocol/deadline.js';
-import type { Scheduler, Timer } from '../../protocol/env.js';
+
+import { startDeadline } from '../../protocol/platform/deadline.js';
+import type { Scheduler, Timer } from '../../protocol/platform/env.js';
+import type { Connection } from '../../protocol/wire/connection.js';
 
 /** Idle time is counted in checks, not in elapsed time, so that a stall of this process counts as only one interval. */
 const CHECK_INTERVAL_MS = 500;

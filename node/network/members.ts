@@ -1,11 +1,11 @@
 /** Tracks and persists which nodes are members of the cluster, and accepts peer links only from those nodes. */
 
-import type { CloseReason, Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { allGroupNames } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { ownValue } from '../../protocol/records.js';
+import { allGroupNames } from '../../protocol/schema/routing.js';
+import { ownValue } from '../../protocol/util/records.js';
+import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
+import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import type { JoiningNode } from '../services/entry.js';
 import { OlderCopyError } from '../storage/errors.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';

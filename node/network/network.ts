@@ -1,12 +1,12 @@
 /** Listens on the node's port, and accepts connections from clients and members. */
 
-import { accept, type Connection } from '../../protocol/connection.js';
-import type { Listener, Socket, SocketHandlers } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { OPERATIONS } from '../../protocol/operations.js';
-import { ownValue } from '../../protocol/records.js';
+import type { Listener, Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { ownValue } from '../../protocol/util/records.js';
+import { accept, type Connection } from '../../protocol/wire/connection.js';
+import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import type { Environment } from '../world/world.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';

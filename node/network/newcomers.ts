@@ -1,5 +1,5 @@
 /** Accepted connections that have not sent a `hello` yet, oldest first, with a count for each remote host. */
-import type { Socket } from '../../protocol/env.js';
+import type { Socket } from '../../protocol/platform/env.js';
 import { hostOf } from './peers.js';
 
 export class PendingHandshakes {

@@ -2,7 +2,7 @@
  * Finds members that do not support a log entry version. During a rolling upgrade, a replica on an older release stops
  * at the first entry that it does not support, and if a majority does so, the Raft group stops.
  */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { versionOfBootId } from '../storage/starts.js';
 
 /** The sources from which a node learns which log entry version each other member supports. */

@@ -3,20 +3,21 @@
  * smaller ID dials. The other node dials only after a long wait, because its address may have changed or it may have
  * been removed without knowing. An unresponsive link is replaced, and every known address of a member is tried.
  */
-import { isAddress, parseAddress } from '../../protocol/address.js';
+
+import { ConcordError } from '../../protocol/errors.js';
+import { isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { startDeadline } from '../../protocol/platform/deadline.js';
+import type { Env, Timer } from '../../protocol/platform/env.js';
+import type { LinkFailure } from '../../protocol/schema/node-state.js';
 import {
   type CloseReason,
   type Connection,
   createTrafficCounters,
   dial,
   type TrafficCounters,
-} from '../../protocol/connection.js';
-import { startDeadline } from '../../protocol/deadline.js';
-import type { Env, Timer } from '../../protocol/env.js';
-import { ConcordError } from '../../protocol/errors.js';
-import { classifyRejection } from '../../protocol/failure-cause.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import type { LinkFailure } from '../../protocol/node-state.js';
+} from '../../protocol/wire/connection.js';
+import { classifyRejection } from '../../protocol/wire/failure-cause.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import type { LinkFaultInjector } from './faulty-links.js';
 import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
 import { LinkWatchdog } from './link-watchdog.js';

@@ -4,12 +4,13 @@
  * enough to use the whole cluster, even through a tunnel or around a broken link. With TLS, the proxy does not present
  * its certificate, because the member would then treat the client as a node.
  */
-import type { Connection } from '../../protocol/connection.js';
-import type { Env, Network, Scheduler, Socket, SocketHandlers } from '../../protocol/env.js';
-import { FrameWriter } from '../../protocol/frame.js';
+
 import { LIMITS } from '../../protocol/limits.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import { addMessage } from '../../protocol/wire.js';
+import type { Env, Network, Scheduler, Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import type { Connection } from '../../protocol/wire/connection.js';
+import { FrameWriter } from '../../protocol/wire/frame.js';
+import { addMessage } from '../../protocol/wire/message-codec.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 
 /** If the target member does not respond within this time, the proxy closes the connection and the client retries. */
 const RESPONSE_TIMEOUT_MS = 2000;

@@ -6,7 +6,7 @@
  * commit, and a read waits for a near cache to relinquish its cache line. Each user therefore also has a guaranteed
  * rate, at which requests start regardless of how many are in flight.
  */
-import type { Scheduler, Timer } from '../../protocol/env.js';
+import type { Scheduler, Timer } from '../../protocol/platform/env.js';
 
 /** A user counts as active for this long after their last request has finished. */
 const ACTIVE_WINDOW_MS = 100;

@@ -1,6 +1,7 @@
 /** Closes the connections of clients that have disappeared. A live client sends at least a periodic `ping`. */
-import type { Scheduler, Timer } from '../../protocol/env.js';
+
 import { LIMITS } from '../../protocol/limits.js';
+import type { Scheduler, Timer } from '../../protocol/platform/env.js';
 import type { ClientConnection } from './clients.js';
 
 const CHECKS_PER_TIMEOUT = 10;

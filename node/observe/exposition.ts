@@ -1,5 +1,5 @@
 /** Formats metrics in the Prometheus text exposition format, version 0.0.4. */
-import { METRIC_PREFIX, METRICS, type MetricName, type MetricRow } from '../../protocol/metrics.js';
+import { METRIC_PREFIX, METRICS, type MetricName, type MetricRow } from '../../protocol/schema/metrics.js';
 import type { MetricSeries } from './metrics.js';
 
 export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8';

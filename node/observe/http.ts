@@ -1,6 +1,6 @@
 /** Serves read-only metrics and health checks over HTTP, on a separate port because scrapers have no certificates. */
 import { createServer, type Server, type ServerResponse } from 'node:http';
-import { parseAddress } from '../../protocol/address.js';
+import { parseAddress } from '../../protocol/platform/address.js';
 import { CONTENT_TYPE, formatPrometheus } from './exposition.js';
 import type { MetricSeries } from './metrics.js';
 

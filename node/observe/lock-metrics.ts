@@ -1,5 +1,5 @@
 /** Lock metrics. Every node replicates all locks and counts their events since its start. Times are cluster time. */
-import { lockModeName } from '../../protocol/services/locks.js';
+import { lockModeName } from '../../protocol/schema/services/locks.js';
 import type { Groups } from '../groups/groups.js';
 import { ACQUIRE_RESULTS } from '../services/locks/counts.js';
 import { MODES } from '../services/locks/modes.js';

@@ -1,9 +1,9 @@
 /** Chooses and opens the destination of a node's log: a file or standard output. */
 import { constants, fstatSync, openSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { LOG_TO_STDOUT } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { LOG_TO_STDOUT } from '../../protocol/settings.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { LOG_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
 
 /** After these errors the node starts anyway, and opens its log once space has been freed. */

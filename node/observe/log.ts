@@ -2,9 +2,9 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Logger, pino } from 'pino';
-import { createDirectory } from '../../protocol/durable-folder.js';
-import { redactSecrets } from '../../protocol/secret-text.js';
-import { SETTINGS, type SettingValues } from '../../protocol/settings.js';
+import { SETTINGS, type SettingValues } from '../../protocol/config/settings.js';
+import { createDirectory } from '../../protocol/platform/durable-directory.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { openLogDestination } from './log-destination.js';
 
 export interface NodeLog {

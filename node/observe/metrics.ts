@@ -3,7 +3,6 @@
  * function that reads them on demand. All series are registered at startup, with their labels.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import type { Distribution, Histogram } from '../../protocol/histogram.js';
 import {
   METRIC_PREFIX,
   METRICS,
@@ -12,7 +11,8 @@ import {
   type MetricNameOfKind,
   type MetricPage,
   type MetricRow,
-} from '../../protocol/metrics.js';
+} from '../../protocol/schema/metrics.js';
+import type { Distribution, Histogram } from '../../protocol/util/histogram.js';
 import type { RequestCounts } from '../counts/tally.js';
 import { matchesGlob } from '../services/glob.js';
 

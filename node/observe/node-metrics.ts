@@ -1,10 +1,10 @@
 /** Registers all metrics of a node, mapping each to the subsystem value that it reports. */
 
-import { type CacheHistory, STATE_CHANGES } from '../../protocol/client/cache/history.js';
-import type { Histogram } from '../../protocol/histogram.js';
+import { type CacheHistory, STATE_CHANGES } from '../../protocol/coherence/history.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { majorityOf } from '../../protocol/replication.js';
-import { describeWait } from '../../protocol/waits.js';
+import { describeWait } from '../../protocol/schema/latency-breakdown.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import type { Histogram } from '../../protocol/util/histogram.js';
 import { dirtyBytesMax, ENTRY_BATCHES_MAX } from '../checkpoints/checkpoints.js';
 import { BODY_MEMORY_FRACTION } from '../checkpoints/state-keeper.js';
 import type { NodeFiles } from '../files/node-files.js';

@@ -1,6 +1,7 @@
 /** Queue metrics. Message gauges cover the shards that this node leads, and counters all shards that it replicates. */
-import { MESSAGE_STATES } from '../../protocol/services/queues.js';
-import { SETTINGS } from '../../protocol/settings.js';
+
+import { SETTINGS } from '../../protocol/config/settings.js';
+import { MESSAGE_STATES } from '../../protocol/schema/services/queues.js';
 import type { Groups } from '../groups/groups.js';
 import type { NodeOptions } from '../node-options.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';

@@ -2,7 +2,7 @@
  * Selects the queues that get per-queue metrics. To avoid gaps in its series, a queue stays selected until its shard
  * has another leader or it has been empty for a while. Free slots go to the queues with the most messages.
  */
-import { redactSecrets } from '../../protocol/secret-text.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { compareStrings } from '../services/keys.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { MessageStore } from '../services/messages/messages.js';

@@ -1,5 +1,5 @@
 /** Metrics that let alerts distinguish a lost quorum from a leader that Prometheus cannot scrape. */
-import { majorityOf } from '../../protocol/replication.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';
 import type { MetricsRegistry } from './metrics.js';

@@ -1,6 +1,6 @@
 /** Handles the `ring` request, which explains shard placement according to this node's copy of the cluster map. */
 import { ConcordError } from '../../protocol/errors.js';
-import { shardGroupNames } from '../../protocol/shards.js';
+import { shardGroupNames } from '../../protocol/schema/shards.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import { describePlacement, explainPlacement } from '../shards/explain.js';
 

@@ -7,9 +7,9 @@ import type {
   NodeState,
   QueueState,
   SlowState,
-} from '../../protocol/node-state.js';
-import { lockModeName } from '../../protocol/services/locks.js';
-import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
+} from '../../protocol/schema/node-state.js';
+import { lockModeName } from '../../protocol/schema/services/locks.js';
+import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';

@@ -1,6 +1,7 @@
 /** Pushes this node's state to subscribers: the full state first, and then deltas. */
-import type { Message } from '../../protocol/messages.js';
-import type { GroupState, NodeState, NodeStateDelta } from '../../protocol/node-state.js';
+
+import type { GroupState, NodeState, NodeStateDelta } from '../../protocol/schema/node-state.js';
+import type { Message } from '../../protocol/wire/messages.js';
 
 export const PUSH_INTERVAL_MS_MIN = 100;
 

@@ -2,7 +2,7 @@
  * Moves shards. Each shard's leader changes the shard's replicas to those on the cluster map, and reports when that is
  * done. A node that leads more than its share of shards transfers them, one at a time, to their preferred leaders.
  */
-import { shardsPerLeaderMax } from '../../protocol/shards.js';
+import { shardsPerLeaderMax } from '../../protocol/schema/shards.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';

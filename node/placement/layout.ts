@@ -1,7 +1,7 @@
 /** Applies the cluster map on this node: updates peer links, moves shards and, on the leader of `c`, edits the map. */
 
-import { encode } from '../../protocol/codec.js';
-import { CLUSTER_SERVICE } from '../../protocol/services/cluster.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { CLUSTER_SERVICE } from '../../protocol/schema/services/cluster.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';

@@ -6,10 +6,10 @@ import { basename, dirname, join, relative, sep } from 'node:path';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { isatty } from 'node:tty';
-import { isBackup } from '../../protocol/backup.js';
+import { isBackup } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isStandardOutput } from '../../protocol/standard-paths.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { isStandardOutput } from '../../protocol/platform/standard-paths.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { usageError } from '../startup/own-identity.js';
 
 const MAGIC_PROBE_BYTES = 16;

@@ -1,6 +1,6 @@
 /** Validates the data directories that an operator has passed to `concord-node recover`. */
 import { statSync } from 'node:fs';
-import { isDirectoryLocked } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
 import { fromCallback } from '../startup/join.js';
 import { usageError } from '../startup/own-identity.js';
 import { type Identity, readIdentity } from '../storage/identity.js';

@@ -1,6 +1,6 @@
 /** Runs one Raft group's state machine outside a node, on a writable state store. */
-import { decode } from '../../protocol/codec.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { decode } from '../../protocol/encoding/codec.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { restoreCheckpoint } from '../checkpoints/restore.js';
 import { type GroupRowSource, GroupRows } from '../groups/group-rows.js';
 import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';

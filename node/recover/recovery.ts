@@ -1,10 +1,11 @@
 /** Builds a backup from the data directories of stopped nodes, for a cluster that has lost its majority. */
-import { BackupWriter, RECORD_KIND } from '../../protocol/backup.js';
-import { readChunks } from '../../protocol/backup-chunks.js';
-import { encode } from '../../protocol/codec.js';
+
+import { readChunks } from '../../protocol/backup/backup-chunks.js';
+import { BackupWriter, RECORD_KIND } from '../../protocol/backup/backup-format.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { shardGroupNames } from '../../protocol/shards.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { shardGroupNames } from '../../protocol/schema/shards.js';
 import { listFileRoots } from '../checkpoints/backups.js';
 import type { Configuration } from '../raft/types.js';
 import { errorText, isContainable } from '../replicas/stop.js';

@@ -1,7 +1,7 @@
 /** Reads a stopped node's data directory without modifying it. Replay writes to a scratch copy of the state store. */
 import { constants } from 'node:fs';
 import { chmod, copyFile, mkdir, readdir, rm } from 'node:fs/promises';
-import { allGroupNames } from '../../protocol/groups.js';
+import { allGroupNames } from '../../protocol/schema/routing.js';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';

@@ -1,8 +1,9 @@
 /** Verifies a backup by restoring it into a scratch directory and loading the result as a node would. */
-import type { BackupContents } from '../../protocol/backup.js';
-import { readChunks } from '../../protocol/backup-chunks.js';
+
+import { readChunks } from '../../protocol/backup/backup-chunks.js';
+import type { BackupContents } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { listFileRoots } from '../checkpoints/backups.js';
 import { errorText } from '../replicas/stop.js';
 import { hashToString } from '../services/files/rows.js';

@@ -2,13 +2,13 @@
  * One replica of a Raft group: its consensus core, its state machine, and the clients that wait for commands and reads.
  * If this node is not the leader, the replica only returns NOT_LEADER, and the caller redirects the client.
  */
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { clipText } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import type { ReplicaStop } from '../../protocol/node-state.js';
-import { CACHE_SERVICE } from '../../protocol/services/cache.js';
+import type { ReplicaStop } from '../../protocol/schema/node-state.js';
+import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import type { ReplicaCounts } from '../counts/replica-counts.js';
 import type { SlowestItems } from '../counts/slowest.js';
 import { REQUEST_OUTCOMES } from '../counts/tally.js';

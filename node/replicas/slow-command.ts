@@ -1,7 +1,8 @@
 /** Describes a slow command, and attributes its latency to what the leader was waiting for. */
-import type { SlowWait } from '../../protocol/node-state.js';
-import { OPERATIONS } from '../../protocol/operations.js';
-import { breakDownEntry } from '../../protocol/waits.js';
+
+import { breakDownEntry } from '../../protocol/schema/latency-breakdown.js';
+import type { SlowWait } from '../../protocol/schema/node-state.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { EntryTimes } from '../raft/view.js';
 
 export interface SlowCommand {

@@ -1,7 +1,8 @@
 /** Decides which exceptions stop only one replica or request, and describes why a replica has stopped. */
+
+import { clipText } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { clipText } from '../../protocol/fields.js';
-import type { ReplicaStop } from '../../protocol/node-state.js';
+import type { ReplicaStop } from '../../protocol/schema/node-state.js';
 import { InvariantError } from '../raft/types.js';
 import type { LogPosition } from '../services/machine.js';
 import { StorageError } from '../storage/errors.js';

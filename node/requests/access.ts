@@ -1,7 +1,7 @@
 /** Authenticates and authorizes clients. Clients with a node's certificate, and clusters without TLS, are exempt. */
 import { ConcordError } from '../../protocol/errors.js';
-import { formatRequirement } from '../../protocol/rights.js';
-import { hashSecret, parseSecret } from '../../protocol/secret.js';
+import { formatRequirement } from '../../protocol/schema/primitives/permissions.js';
+import { hashSecret, parseSecret } from '../../protocol/secrets/secret.js';
 import type { Groups } from '../groups/groups.js';
 import type { Login, RequestDescription } from '../network/client.js';
 import type { SessionService } from '../services/sessions.js';

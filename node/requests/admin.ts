@@ -1,13 +1,13 @@
 /** Handles admin requests, such as `status`, `log` and `transfer`. They address one node and are not replicated. */
 
+import { FieldError, flag, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { FieldError, flag, orNull, text, u53 } from '../../protocol/fields.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import type { ComparisonResult } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
-import type { RequestTimings } from '../../protocol/told.js';
+import type { ComparisonResult } from '../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import type { RequestTimings } from '../../protocol/schema/trace-data.js';
+import { ownValue } from '../../protocol/util/records.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isCacheAdminRequest } from '../cache/orders.js';
 import { type FaultCommand, type FaultInjection, isFaultCommand } from '../faults/injection.js';
 import { isFileAdminRequest } from '../files/words.js';

@@ -1,15 +1,15 @@
 /** Decides which requests are audited, and describes them without secrets, hashes or message bodies. */
-import { decode } from '../../protocol/codec.js';
-import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import {
   DEFAULT_QUEUE,
   type DeclaredOperation,
   findOperation,
   OPERATIONS,
   type OperationName,
-} from '../../protocol/operations.js';
-import type { AccessRequirement } from '../../protocol/rights.js';
+} from '../../protocol/schema/operations.js';
+import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
+import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import { requiredAccessOf } from './needs.js';
 
 /** An audited request. The text fields have the same meaning as in `AuditLine`. */

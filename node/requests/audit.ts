@@ -1,11 +1,12 @@
 /** The audit log: one line in the node's log for each operator action and each failed login. */
-import type { Scheduler } from '../../protocol/env.js';
-import type { Envelope } from '../../protocol/envelope.js';
+
+import { clipText } from '../../protocol/encoding/fields.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import { clipText } from '../../protocol/fields.js';
-import type { Message } from '../../protocol/messages.js';
-import { parseSecret } from '../../protocol/secret.js';
-import { redactSecrets } from '../../protocol/secret-text.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
+import { parseSecret } from '../../protocol/secrets/secret.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { type Client, observeResponse } from '../network/client.js';
 import { hostOf } from '../network/peers.js';
 import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';

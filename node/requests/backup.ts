@@ -1,7 +1,7 @@
 /** The admin request `backup`: a Raft group's leader returns its state in pieces, and any node returns file chunks. */
-import { bytes, orNull, text, u53 } from '../../protocol/fields.js';
+import { bytes, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { HASH_BYTES } from '../../protocol/services/files.js';
+import { HASH_BYTES } from '../../protocol/schema/services/files.js';
 import type { BackupExporter } from '../checkpoints/backups.js';
 import type { NodeFiles } from '../files/node-files.js';
 import { type ReplicaSource, type Respond, requireLeader } from './admin.js';

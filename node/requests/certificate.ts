@@ -2,8 +2,9 @@
  * The admin request `certificate`: reads or replaces this node's certificate, private key and CA file. Returning the
  * key grants nothing new, because an operator could also get it by using an invitation.
  */
+
+import { text } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { text } from '../../protocol/fields.js';
 import type { NodeCertificate } from '../world/world.js';
 import type { Respond } from './admin.js';
 

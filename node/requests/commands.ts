@@ -1,10 +1,11 @@
 /** Validates client commands and proposes them, once this node has checked that their sessions are open. */
-import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
+
 import { ConcordError } from '../../protocol/errors.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import { findOperation, OPERATIONS } from '../../protocol/operations.js';
-import { validateArgument } from '../../protocol/validate.js';
+import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
+import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import { REQUEST_OUTCOMES } from '../counts/tally.js';
+import { validateArgument } from '../engine/validate.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, sendFailure } from '../network/client.js';
 import { type Replica, toProposal } from '../replicas/replica.js';

@@ -1,7 +1,7 @@
 /** Checks cron expressions on the leader. A state machine cannot, because time zone data differs between nodes. */
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
-import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
 import type { Replica } from '../replicas/replica.js';
 import { QueueService } from '../services/queues/queues.js';
 import { RULES_V4 } from '../services/rules.js';

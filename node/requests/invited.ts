@@ -1,7 +1,8 @@
 /** Gives an invited machine what it needs to join the cluster, and checks that the machine is reachable. */
-import { isAddress } from '../../protocol/address.js';
+
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { isAddress } from '../../protocol/platform/address.js';
 import type { Groups } from '../groups/groups.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Environment } from '../world/world.js';

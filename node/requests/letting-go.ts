@@ -3,9 +3,10 @@
  * The same operations can also affect other sessions or reveal state, so their declarations require the permission, and
  * the leader checks the hold. `lock.release` and `line.give` can do neither, and need no permission.
  */
-import type { Envelope } from '../../protocol/envelope.js';
-import { findOperation, type OperationName } from '../../protocol/operations.js';
-import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
+
+import { findOperation, type OperationName } from '../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { LockService } from '../services/locks/locks.js';
 import { QueueService } from '../services/queues/queues.js';

@@ -1,5 +1,5 @@
 /** Rate-limits log lines that clients can trigger, so that a flood neither fills the disk nor hides other sources. */
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 
 export interface LogRateLimits {
   readonly perSource: number;

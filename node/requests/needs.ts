@@ -1,8 +1,7 @@
 /** Determines the permissions that a request needs. Those of commands and reads come from their declarations. */
-import { decodeEnvelope } from '../../protocol/envelope.js';
-import { parseFence } from '../../protocol/fence.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import { findOperation } from '../../protocol/operations.js';
+
+import { parseFence } from '../../protocol/schema/fence.js';
+import { findOperation } from '../../protocol/schema/operations.js';
 import {
   type AccessRequirement,
   BACKUP_ACCESS,
@@ -10,7 +9,9 @@ import {
   READ_ALL_ACCESS,
   readAccess,
   writeAccess,
-} from '../../protocol/rights.js';
+} from '../../protocol/schema/primitives/permissions.js';
+import { decodeEnvelope } from '../../protocol/wire/envelope.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import type { RequestDescription } from '../network/client.js';
 
 /** Chunks belong to no file name, so a user who can read any file can read every chunk whose hash they know. */

@@ -1,8 +1,8 @@
 /** Serves reads and session keepalives. They need no log entry, only a read index that a majority has confirmed. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import { findOperation, OPERATIONS } from '../../protocol/operations.js';
-import { CACHE_SERVICE } from '../../protocol/services/cache.js';
+import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
+import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, sendFailure } from '../network/client.js';

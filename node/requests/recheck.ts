@@ -2,10 +2,11 @@
  * Applies a change of users to this node's open connections: their logins, status subscriptions and waiting requests.
  * Commands that wait in a Raft group are ended through its log instead (see `PermissionRevoker`).
  */
-import type { Connection } from '../../protocol/connection.js';
-import type { Scheduler } from '../../protocol/env.js';
+
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message } from '../../protocol/messages.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
+import type { Connection } from '../../protocol/wire/connection.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';

@@ -1,6 +1,6 @@
 /** Routes clients to the right node: lists the members and leaders, and builds redirect errors. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message } from '../../protocol/messages.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Network } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';

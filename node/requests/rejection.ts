@@ -2,11 +2,11 @@
  * Rejects a command but still consumes its sequence number, by proposing a `lane.void` in its place. A plain `failure`
  * would leave a gap in the session's sequence numbers, and clients retry acks and releases indefinitely.
  */
-import { decode, encode } from '../../protocol/codec.js';
-import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import type { Message } from '../../protocol/messages.js';
-import { ERROR_RESULT, OPERATIONS } from '../../protocol/operations.js';
+import { ERROR_RESULT, OPERATIONS } from '../../protocol/schema/operations.js';
+import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { type Client, toFailureFields } from '../network/client.js';
 
 const VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };

@@ -1,9 +1,9 @@
 /** Checks the permissions for each client request, and dispatches it to the component that handles it. */
 
-import type { Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Message } from '../../protocol/messages.js';
+import type { Connection } from '../../protocol/wire/connection.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';

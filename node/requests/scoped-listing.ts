@@ -1,10 +1,10 @@
 /** Rewrites a listing by a user without `read all` into a listing of only the names that the user can read. */
-import { decode, encode } from '../../protocol/codec.js';
-import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
-import type { Message } from '../../protocol/messages.js';
-import { OPERATIONS } from '../../protocol/operations.js';
-import type { Permission } from '../../protocol/rights.js';
-import type { ListingScope } from '../../protocol/services/scoped.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import type { Permission } from '../../protocol/schema/primitives/permissions.js';
+import type { ListingScope } from '../../protocol/schema/services/scoped.js';
+import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
+import type { Message } from '../../protocol/wire/messages.js';
 
 type OperationCall = Pick<Envelope, 'operation' | 'body'>;
 

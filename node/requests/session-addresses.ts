@@ -1,5 +1,5 @@
 /** The last known client address of each session. Not replicated: a new leader learns them from the keepalives. */
-import { decode } from '../../protocol/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { type Client, observeResponse } from '../network/client.js';
 import type { SessionsProvider } from '../services/sessions.js';
 

@@ -2,7 +2,11 @@
  * Claims are a session's waiting commands and holds (such as locks) in a Raft group. A claim needs its permission for
  * as long as it lasts. Services only list their claims; `GroupMachine` ends those whose permission was revoked.
  */
-import { type AccessRequirement, formatRequirement, type Permission } from '../../protocol/rights.js';
+import {
+  type AccessRequirement,
+  formatRequirement,
+  type Permission,
+} from '../../protocol/schema/primitives/permissions.js';
 import type { Revocation } from './entry.js';
 import { type Effects, type Outcome, type Position, rejection } from './machine.js';
 import { findMissingPermission } from './users/rights.js';

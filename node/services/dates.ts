@@ -3,7 +3,7 @@
  * which leases use, it includes downtime. It follows a majority's clocks (`wall`), which the leader logs in timestamp
  * entries, and never decreases. It starts out equal to cluster time, so that no stored time has to be rewritten.
  */
-import { tuple, u53 } from '../../protocol/fields.js';
+import { tuple, u53 } from '../../protocol/encoding/fields.js';
 import { numberKey } from './keys.js';
 import type { LogPosition } from './machine.js';
 import { RULES_V3, RULES_V4 } from './rules.js';

@@ -4,7 +4,7 @@
  * different points, keep rows in the formats of earlier releases, and can word errors differently.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { decode, encodeBorrowed } from '../../protocol/codec.js';
+import { decode, encodeBorrowed } from '../../protocol/encoding/codec.js';
 import { MessageStore } from './messages/messages.js';
 import { BodiesRow, decodeStatesRow, PAGE_KEY, ROW_KIND } from './messages/rows.js';
 import { NEW_BITS, REMOVED_BITS } from './messages/states.js';

@@ -1,10 +1,10 @@
 /** Encodes and decodes the log entries that a state machine applies: one kind byte, followed by a payload. */
-import { decode, encode } from '../../protocol/codec.js';
-import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
-import { flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { flag, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Permission } from '../../protocol/rights.js';
-import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/services/users.js';
+import type { Permission } from '../../protocol/schema/primitives/permissions.js';
+import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/schema/services/users.js';
+import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 
 /** The first byte of each kind of log entry. 0 to 15 belong to the Raft core. Numbers are never reused. */
 export const ENTRY_KINDS = {

@@ -1,7 +1,7 @@
 /** Describes Raft log entries as one short, human-readable line that is safe to print. */
-import { decode } from '../../protocol/codec.js';
-import type { Envelope } from '../../protocol/envelope.js';
-import { DEFAULT_QUEUE, type DeclaredOperation, findOperation } from '../../protocol/operations.js';
+import { decode } from '../../protocol/encoding/codec.js';
+import { DEFAULT_QUEUE, type DeclaredOperation, findOperation } from '../../protocol/schema/operations.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
 import { decodeEntry, type InternalEntry, type ShardMove } from './entry.js';
 
 export interface EntryDescription {

@@ -6,10 +6,11 @@
  * predecessor. So the entry that brings a higher token first rejects the lock's waiting commands, and then runs its
  * own. Raising the group's minimum token rejects no waiting command, because there is no later holder yet to harm.
  */
-import type { Fence } from '../../protocol/fence.js';
-import { text, tuple, u53 } from '../../protocol/fields.js';
+
+import { text, tuple, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { writeAccess } from '../../protocol/rights.js';
+import type { Fence } from '../../protocol/schema/fence.js';
+import { writeAccess } from '../../protocol/schema/primitives/permissions.js';
 import type { WaitClaim } from './claims.js';
 import { pairKey, tupleKey } from './keys.js';
 import { plainRow } from './stored-table.js';

@@ -2,7 +2,7 @@
  * A Raft group's highest fencing token for each lock, and a minimum token (`floor`) for all locks. Commands and reads
  * with a lower token are rejected, so a read-modify-write never overwrites the work of a later lock holder.
  */
-import { type Fence, formatFence } from '../../protocol/fence.js';
+import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import { stringKey, tupleKey } from './keys.js';
 import { type Outcome, type ResourceUsage, rejection } from './machine.js';
 import { numberRow } from './stored-table.js';

@@ -1,8 +1,9 @@
 /** The deterministic state machine of a Raft group: applies log entries to its services, each command exactly once. */
-import type { Envelope } from '../../protocol/envelope.js';
-import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
-import { OPERATIONS } from '../../protocol/operations.js';
-import { LANE_SERVICE } from '../../protocol/services/lanes.js';
+
+import { FENCE_RULE, type Fence, parseFence } from '../../protocol/schema/fence.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
 import { type ClaimSource, type HoldClaim, RevocationCheck, rejectRevokedWait, type WaitClaim } from './claims.js';
 import type { CheckpointView } from './cut.js';
 import { WallClockTimeline } from './dates.js';

@@ -9,12 +9,12 @@
  * confirmation watermark. A client must never reuse a sent number for another command, because a delayed copy of the
  * first could run in its place. To abandon a command, it consumes the number with `lane.void`.
  */
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { any, text, tuple } from '../../protocol/encoding/fields.js';
 import { type ErrorDetails, isErrorCode } from '../../protocol/errors.js';
-import { any, text, tuple } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { LANE_SERVICE } from '../../protocol/services/lanes.js';
-import { type LimitValues, toLimitValues } from '../../protocol/services/service.js';
+import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
+import { type LimitValues, toLimitValues } from '../../protocol/schema/services/service.js';
 import { numberKey, pairKey } from './keys.js';
 import { type Outcome, PENDING, type ResourceUsage, rejection, result } from './machine.js';
 import { ResponseCache } from './replies.js';

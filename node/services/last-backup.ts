@@ -1,6 +1,6 @@
 /** Stores the time at which the last complete backup finished. */
-import { encode } from '../../protocol/codec.js';
-import { BACKUP_SERVICE } from '../../protocol/services/backups.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { BACKUP_SERVICE } from '../../protocol/schema/services/backups.js';
 import { numberKey } from './keys.js';
 import { type Handlers, type ResourceUsage, result, type Service } from './machine.js';
 import { numberRow } from './stored-table.js';

@@ -1,10 +1,11 @@
 /** The interface between a Raft group's state machine and its services. Services are pure and deterministic. */
+
+import { clipText } from '../../protocol/encoding/fields.js';
 import { CODES, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
-import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { MetricDeclaration } from '../../protocol/metric.js';
-import type { METRICS, MetricName } from '../../protocol/metrics.js';
-import type { Operation, ServiceDeclaration } from '../../protocol/services/service.js';
+import type { METRICS, MetricName } from '../../protocol/schema/metrics.js';
+import type { MetricDeclaration } from '../../protocol/schema/primitives/metric.js';
+import type { Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
 import type { InternalEntry } from './entry.js';
 
 export interface LogPosition {

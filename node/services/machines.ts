@@ -1,5 +1,5 @@
 /** Assembles the state machines of the coordination group `c` and of the shards from their services. */
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { ValueStore } from './cache/entries.js';
 import { CacheLineCounts, type CacheLineLimits, CoherenceService } from './cache/lines.js';
 import { ClusterMap } from './cluster/cluster-map.js';

@@ -1,8 +1,8 @@
 /** Validates each command and read once against its operation's declaration, then calls the service's handler. */
-import { decode } from '../../protocol/codec.js';
-import { FieldError } from '../../protocol/fields.js';
-import type { Operation, OperationKind } from '../../protocol/services/service.js';
-import { validateArgument } from '../../protocol/validate.js';
+import { decode } from '../../protocol/encoding/codec.js';
+import { FieldError } from '../../protocol/encoding/fields.js';
+import type { Operation, OperationKind } from '../../protocol/schema/services/service.js';
+import { validateArgument } from '../engine/validate.js';
 import {
   type Command,
   type Effects,

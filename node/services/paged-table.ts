@@ -9,8 +9,8 @@
  * The row count is stored under the empty key, which sorts first. Older releases cannot read that row, so it is written
  * only after `enableRowCounts`. Until then, each startup reads all rows to count them.
  */
-import { decode, encode, encodeBorrowed } from '../../protocol/codec.js';
-import { u53 } from '../../protocol/fields.js';
+import { decode, encode, encodeBorrowed } from '../../protocol/encoding/codec.js';
+import { u53 } from '../../protocol/encoding/fields.js';
 import type { KeyCodec } from './keys.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from './part.js';
 import { ReadBudget, ReadCache } from './read-cache.js';

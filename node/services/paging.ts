@@ -3,7 +3,7 @@
  * A page depends only on the rows that are added to it. Commands use pages too, so changing a limit here changes the
  * result of existing log entries (see `Rules`).
  */
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Outcome, rejection, result } from './machine.js';
 

@@ -3,7 +3,7 @@
  * small responses are therefore two heap objects instead of 1,024, and an empty cache takes almost no memory.
  */
 
-import { bytes, FieldError, list, tuple, u32, u53 } from '../../protocol/fields.js';
+import { bytes, FieldError, list, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 
 const RING_LENGTH_MIN = 8;

@@ -1,12 +1,12 @@
 /** The session service of the coordination group `c`. Only log entries open and end sessions. */
 
-import { encode } from '../../protocol/codec.js';
-import { text, tuple, u53 } from '../../protocol/fields.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { text, tuple, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
-import { isPrintable } from '../../protocol/printable.js';
-import { isCacheClient, nodeOfCache } from '../../protocol/services/cache.js';
-import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../protocol/services/sessions.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
+import { isCacheClient, nodeOfCache } from '../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
+import { isPrintable } from '../../protocol/util/printable.js';
 import type { InternalEntry } from './entry.js';
 import { numberKey } from './keys.js';
 import {

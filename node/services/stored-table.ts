@@ -6,8 +6,8 @@
  * previous one. If such a row is changed or deleted before it is written, its old value is encoded first
  * (copy-on-write). A row that is added and deleted between two checkpoints is never written.
  */
-import { decode, encode, encodeBorrowed } from '../../protocol/codec.js';
-import { type Field, u53 } from '../../protocol/fields.js';
+import { decode, encode, encodeBorrowed } from '../../protocol/encoding/codec.js';
+import { type Field, u53 } from '../../protocol/encoding/fields.js';
 import { type RowBlock, SortedBlocks } from './blocks.js';
 import type { KeyCodec } from './keys.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from './part.js';

@@ -1,6 +1,6 @@
 /** The registry of a Raft group's tables, which hold its whole state. Checkpoints, loads and fingerprints them. */
 import { createHash } from 'node:crypto';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { CheckpointView, keyPrefixOf } from './cut.js';
 import { compareStrings, type KeyCodec } from './keys.js';
 import { PagedTable, ROW_COUNTS_SINCE } from './paged-table.js';

@@ -1,8 +1,8 @@
 /** Fast paths for the arguments and results of every enqueue and dequeue. Tests compare them with the codec. */
-import { decode, encode } from '../../protocol/codec.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { MsgpackReader } from '../../protocol/reader.js';
-import { bytesSize, MsgpackWriter, uintSize } from '../../protocol/writer.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { MsgpackReader } from '../../protocol/encoding/reader.js';
+import { bytesSize, MsgpackWriter, uintSize } from '../../protocol/encoding/writer.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 
 const reader = new MsgpackReader('the argument');
 const readBytesItem = (): [Buffer] => [reader.view(Number.POSITIVE_INFINITY)];

@@ -1,5 +1,5 @@
 /** FIFO wait queues of commands, one per queue or semaphore name. Each command has a deadline in cluster time. */
-import { addCount } from '../../protocol/maps.js';
+import { addCount } from '../../protocol/util/maps.js';
 import { comparePairs, type TupleKey, tupleKey } from './keys.js';
 import type { RowCodec } from './stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from './table.js';

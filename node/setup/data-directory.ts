@@ -1,7 +1,7 @@
 /** Checks and clears the data directory for setup and reset. It can be a mount point that also holds other files. */
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { isDirectoryLocked } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
 import { fromCallback } from '../startup/join.js';
 import { usageError } from '../startup/own-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';

@@ -2,8 +2,8 @@
 import { chownSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { stringify } from 'yaml';
-import { syncDirectory } from '../../protocol/durable-folder.js';
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
+import { syncDirectory } from '../../protocol/platform/durable-directory.js';
 import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import type { PemFiles } from '../../protocol/tls/credentials.js';
 import { SETUP_HEADER } from '../startup/founding.js';

@@ -1,8 +1,8 @@
 /** Writes the data directory, the certificate and the settings of a planned node. A failure leaves nothing behind. */
 import { accessSync, constants, existsSync, mkdirSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 import type { NodeConfig } from '../config.js';
 import { clusterName } from '../network/bootstrap.js';
 import { fromCallback } from '../startup/join.js';

@@ -3,9 +3,9 @@ import { spawnSync } from 'node:child_process';
 import { chownSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isMap, parseDocument } from 'yaml';
+import { addSecret } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/index.js';
-import { addSecret } from '../../protocol/client/user-secrets.js';
-import { generateSecret, parseSecretList, type Secret } from '../../protocol/secret.js';
+import { generateSecret, parseSecretList, type Secret } from '../../protocol/secrets/secret.js';
 import { usageError } from '../startup/own-identity.js';
 
 const USER_NAME_LENGTH_MAX = 64;

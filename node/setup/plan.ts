@@ -2,11 +2,11 @@
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import net from 'node:net';
-import { formatAddress, isAddress, parseAddress } from '../../protocol/address.js';
+import { parseInvitation } from '../../protocol/client/admin/invitation.js';
 import { connect } from '../../protocol/client/index.js';
-import { parseInvitation } from '../../protocol/client/invitation.js';
+import { quoteForPasting } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { quoteForPasting } from '../../protocol/setting-text.js';
+import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';

@@ -4,8 +4,8 @@
  */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
+import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { checkStopped, clearData } from './data-directory.js';
 import { CERTIFICATE_DIRECTORY, replaceFile } from './files.js';

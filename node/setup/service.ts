@@ -2,9 +2,9 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, realpathSync, rmSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import { parseAddress } from '../../protocol/address.js';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
+import { parseAddress } from '../../protocol/platform/address.js';
 import type { NodeConfig } from '../config.js';
 import { usageError } from '../startup/own-identity.js';
 import { CERTIFICATE_DIRECTORY, type FileOwner, replaceFile } from './files.js';

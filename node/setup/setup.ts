@@ -4,22 +4,22 @@
  */
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Cluster, connect } from '../../protocol/client/index.js';
 import {
   createInvitation,
   formatInvitation,
   formatJoinInstructions,
   parseInvitation,
-} from '../../protocol/client/invitation.js';
-import { listMembers } from '../../protocol/client/listings.js';
+} from '../../protocol/client/admin/invitation.js';
+import { listMembers } from '../../protocol/client/admin/listings.js';
+import { type Cluster, connect } from '../../protocol/client/index.js';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isDirectoryLocked } from '../../protocol/folder-lock.js';
-import type { NodeState } from '../../protocol/node-state.js';
-import type { ResultOf } from '../../protocol/operations.js';
-import { REPLICAS_DEFAULT } from '../../protocol/replication.js';
-import { decodeAsciiText } from '../../protocol/secret-text.js';
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
-import { realEnv } from '../../protocol/tcp.js';
+import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import { REPLICAS_DEFAULT } from '../../protocol/schema/primitives/replication.js';
+import { decodeAsciiText } from '../../protocol/secrets/secret-text.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readHostEnvironment, resolveConfig } from '../config.js';

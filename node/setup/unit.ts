@@ -1,5 +1,5 @@
 /** Generates the text of a node's systemd unit. */
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { usageError } from '../startup/own-identity.js';
 
 export interface UnitOptions {

@@ -3,7 +3,7 @@
  * minimum-cost flow with convex costs, solved by successive shortest paths. Each path is found by Dijkstra's algorithm
  * with potentials (Ahuja, Magnanti and Orlin, Network Flows, 9.7 and 14.4).
  */
-import { domainSizes, spreadEvenly, type ZoneLookup } from '../../protocol/replication.js';
+import { domainSizes, spreadEvenly, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
 
 /** A failure domain can hold `replicas_max` replicas of a shard, and `fullDomains_max` domains can hold that many. */
 export interface ZoneLimit {

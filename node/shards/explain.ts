@@ -1,6 +1,6 @@
 /** Explains the placement of a queue or key, step by step from its name to its nodes. */
-import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/replication.js';
-import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/shards.js';
+import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
+import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import type { ShardPlacement } from './plan.js';
 import { createHashRing, nodesAfter } from './ring.js';
 

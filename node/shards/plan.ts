@@ -3,8 +3,8 @@
  * both have a cost. The plan minimizes the total, and the hash ring breaks ties. Replanning after part of a plan was
  * carried out yields the same plan, because that part has saved as much as it cost and the optimum is unique.
  */
-import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/replication.js';
-import { shardGroupName } from '../../protocol/shards.js';
+import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
+import { shardGroupName } from '../../protocol/schema/shards.js';
 import { assignReplicas, hasZoneChoice, type NodeOption, type ZoneLimit, zoneLimitOf } from './assignment.js';
 import { createHashRing, type HashRing, nodesAfter, ringPositionOf } from './ring.js';
 

@@ -1,9 +1,9 @@
 /** Checks that a request goes to the shard to which its queue or key hashes, because no other shard is searched. */
-import { decode } from '../../protocol/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Destination, routeQueue } from '../../protocol/groups.js';
-import { findOperation } from '../../protocol/operations.js';
-import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/services/queues.js';
+import { findOperation } from '../../protocol/schema/operations.js';
+import { type Destination, routeQueue } from '../../protocol/schema/routing.js';
+import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 
 /** Operations that add messages to a queue. */
 const PRODUCE_OPERATIONS: ReadonlySet<number> = new Set([

@@ -7,7 +7,7 @@ import {
   REPLICAS_DEFAULT,
   spreadEvenly,
   type ZoneLookup,
-} from '../../protocol/replication.js';
+} from '../../protocol/schema/primitives/replication.js';
 
 export interface VoterCandidate {
   readonly id: string;

@@ -3,7 +3,7 @@
  * transaction also writes the checkpoint metadata, which atomically replaces the old state. A crash before that leaves
  * the old state and a key space to drop. A crash after it leaves the complete new state.
  */
-import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/messages.js';
+import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/wire/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import {
   type CheckpointMetadata,

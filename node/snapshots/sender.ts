@@ -3,7 +3,7 @@
  * All rows are read as of the start of the transfer. Lost messages are retransmitted. After a leader change or a
  * restart, the transfer starts again from the beginning.
  */
-import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/messages.js';
+import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/wire/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';

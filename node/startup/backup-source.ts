@@ -4,10 +4,10 @@
  */
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
-import { type BackupRecord, readBackupRecords } from '../../protocol/backup.js';
+import { type BackupRecord, readBackupRecords } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isStandardInput } from '../../protocol/standard-paths.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { isStandardInput } from '../../protocol/platform/standard-paths.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 
 const READ_BUFFER_BYTES = 1 << 20;
 

@@ -1,8 +1,8 @@
 /** Boots a node from its data directory: reads its identity, opens its data and constructs the `Node`. */
 import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { allGroupNames } from '../../protocol/groups.js';
-import type { Damage } from '../../protocol/node-state.js';
+import type { Damage } from '../../protocol/schema/node-state.js';
+import { allGroupNames } from '../../protocol/schema/routing.js';
 import { isComplete } from '../network/bootstrap.js';
 import { Node } from '../node.js';
 import type { NodeHandlers, NodeOptions } from '../node-options.js';

@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { describeAuthorities, joinNames, type NodeAuthorities } from '../../protocol/tls/authorities.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import { validFromMs, validToMs } from '../../protocol/tls/chain.js';

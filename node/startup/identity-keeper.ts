@@ -1,5 +1,5 @@
 /** Persists a running node's identity whenever it changes. Writes run one at a time and wait if the disk is full. */
-import type { Timer } from '../../protocol/env.js';
+import type { Timer } from '../../protocol/platform/env.js';
 import type { NodeHandlers } from '../node-options.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import { type Environment, isOutOfSpace } from '../world/world.js';

@@ -5,9 +5,9 @@
  */
 
 import { connect } from '../../protocol/client/index.js';
+import { FieldError } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { FieldError } from '../../protocol/fields.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import type { Environment } from '../world/world.js';

@@ -1,7 +1,7 @@
 /** Keeps the file of member addresses (`MEMBER_ADDRESSES_FILE`) up to date. */
 import { chmod, rename, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
+import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js';
 
 /** The log events after which the members or their addresses may have changed. */
 const MEMBERSHIP_EVENTS: ReadonlySet<string> = new Set(['member', 'peer up', 'peer down']);

@@ -3,8 +3,8 @@
  * clients may still be running, and nothing that they remember must be valid here. All numbers that clients see
  * therefore jump far past any that the old cluster can have issued since the backup.
  */
-import { decode, encode } from '../../protocol/codec.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { KEY_ROW, VERSION_ROW } from '../services/cache/rows.js';
 import { CLUSTER_INFO_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';

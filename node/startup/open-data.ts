@@ -3,8 +3,8 @@
  * resyncs from its peers without voting. The need for a repair is persisted before anything is quarantined.
  */
 import { basename } from 'node:path';
-import { allGroupNames } from '../../protocol/groups.js';
-import type { Damage } from '../../protocol/node-state.js';
+import type { Damage } from '../../protocol/schema/node-state.js';
+import { allGroupNames } from '../../protocol/schema/routing.js';
 import { describeEntryBatch, type RecoveredEntryBatch, type RecoveredStorage } from '../groups/group-core.js';
 import { readCheckpointMetadata } from '../storage/checkpoint-head.js';
 import { StorageError } from '../storage/errors.js';

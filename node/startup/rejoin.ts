@@ -3,10 +3,11 @@
  * IDs are never reused, so after losing its volume such a node joins as `ID-r2`, then `ID-r3`, and so on. It does so
  * only after an operator has removed its predecessor, because an empty directory can also be an unmounted volume.
  */
+
+import { listMembers } from '../../protocol/client/admin/listings.js';
 import { connect } from '../../protocol/client/index.js';
-import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 import type { NodeConfig } from '../config.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';

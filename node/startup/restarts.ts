@@ -1,5 +1,5 @@
 /** Runs a node, and restarts it in the same process if it finds corrupt data, so that it resyncs automatically. */
-import type { Damage } from '../../protocol/node-state.js';
+import type { Damage } from '../../protocol/schema/node-state.js';
 import type { Node } from '../node.js';
 import type { NodeHandlers } from '../node-options.js';
 import type { Environment } from '../world/world.js';

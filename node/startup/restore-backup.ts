@@ -5,12 +5,12 @@ import {
   decodeDate,
   decodeMissingShard,
   RECORD_KIND,
-} from '../../protocol/backup.js';
-import { decode } from '../../protocol/codec.js';
+} from '../../protocol/backup/backup-format.js';
+import { decode } from '../../protocol/encoding/codec.js';
+import { bytes, text, tuple } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { bytes, text, tuple } from '../../protocol/fields.js';
-import { allGroupNames, COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { allGroupNames, COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { ChunkStore } from '../files/chunk-store.js';
 import { hashChunk } from '../files/chunks.js';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';

@@ -3,11 +3,11 @@
  * a manual start with unchanged settings: only surviving members know its past, and they connect within seconds.
  */
 import { existsSync, writeFileSync } from 'node:fs';
-import { decode } from '../../protocol/codec.js';
-import type { Network, SocketHandlers } from '../../protocol/env.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { parseHello } from '../../protocol/hello.js';
-import type { MessageOf } from '../../protocol/messages.js';
+import type { Network, SocketHandlers } from '../../protocol/platform/env.js';
+import { parseHello } from '../../protocol/wire/handshake.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { NodeConfig } from '../config.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Identity } from '../storage/identity.js';

@@ -1,6 +1,6 @@
 /** Encodes the metadata of a checkpoint, which the state store commits together with the checkpoint's last rows. */
-import { decode, encode } from '../../protocol/codec.js';
-import { list, text, tuple, u32, u53 } from '../../protocol/fields.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';

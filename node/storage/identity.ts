@@ -1,8 +1,8 @@
 /** Reads and atomically replaces a node's identity file, which is in its data directory. */
 import { crc32 } from 'node:zlib';
-import { type Field, FieldError, flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
+import { type Field, FieldError, flag, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
+import { SKIPPED_ENTRIES_MAX } from '../../protocol/wire/messages.js';
 import { runInSeries } from '../world/done.js';
 import type { Callback, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';

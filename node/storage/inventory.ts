@@ -2,7 +2,7 @@
  * Tracks the highest entry of each Raft group in each log segment, to decide which segments can be deleted. Recovery
  * and then the write-ahead log pass it every record, in order, once the record is durable.
  */
-import { getOrInsert } from '../../protocol/maps.js';
+import { getOrInsert } from '../../protocol/util/maps.js';
 import { LogExtent } from './extent.js';
 import type { EndMarker, EntryBatchHeader, ResolvedStartRecord, StartRecord } from './record.js';
 

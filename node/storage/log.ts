@@ -15,8 +15,8 @@
  * the first batch of each segment repeats every group's newest hard state and last index. No older segment is deleted
  * until that batch is durable.
  */
-import type { Scheduler, Timer } from '../../protocol/env.js';
-import { DurationHistogram } from '../../protocol/histogram.js';
+import type { Scheduler, Timer } from '../../protocol/platform/env.js';
+import { DurationHistogram } from '../../protocol/util/histogram.js';
 import { type Callback, type FileError, isOutOfSpace } from '../world/world.js';
 import { CompactedError, StorageError } from './errors.js';
 import type { SegmentInventory, SegmentPin } from './inventory.js';

@@ -1,5 +1,5 @@
 /** Recovers the write-ahead log at startup: verifies every byte of every segment and replays the records. */
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { type AsyncStep, forEachLimited } from '../world/done.js';
 import { type Callback, type FileError, type FileSystem, isOutOfSpace } from '../world/world.js';
 import { StorageError } from './errors.js';

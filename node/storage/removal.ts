@@ -1,5 +1,5 @@
 /** Deletes unneeded segments of the write-ahead log, oldest first and one at a time. */
-import type { Scheduler, Timer } from '../../protocol/env.js';
+import type { Scheduler, Timer } from '../../protocol/platform/env.js';
 import { type Callback, type FileSystem, isOutOfSpace } from '../world/world.js';
 import type { SegmentInventory } from './inventory.js';
 import { removeSegment } from './segment.js';

@@ -1,5 +1,5 @@
 /** Replays the write-ahead log to find each Raft group's hard state and the entry batches after its checkpoint. */
-import { getOrInsert } from '../../protocol/maps.js';
+import { getOrInsert } from '../../protocol/util/maps.js';
 import { StorageError } from './errors.js';
 import { SegmentInventory } from './inventory.js';
 import {

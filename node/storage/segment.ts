@@ -7,7 +7,7 @@
  *   u32 segment number · u48 file length · zeros · u32 CRC of the sector so far
  */
 import { crc32 } from 'node:zlib';
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { fileError } from '../world/done.js';
 import type { Callback, File, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';

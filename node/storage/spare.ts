@@ -1,5 +1,5 @@
 /** Creates the next log segment in the background, so that an append does not have to wait for it. */
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { type FileError, type FileSystem, isOutOfSpace } from '../world/world.js';
 import { roundUpToSectors } from './record.js';
 import { createSegment, type Segment } from './segment.js';

@@ -1,7 +1,7 @@
 /** Measures the real process: its memory, CPU time and event loop delay. */
 import { readFileSync, statfsSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import type { Distribution } from '../../protocol/histogram.js';
+import type { Distribution } from '../../protocol/util/histogram.js';
 
 /** Shorter event loop delays than this can go unnoticed, but more frequent sampling would wake an idle node. */
 const SAMPLE_INTERVAL_MS = 250;

@@ -1,6 +1,7 @@
 /** The interfaces, real or simulated, through which a node gets time, sockets, randomness, files and state stores. */
-import type { Env } from '../../protocol/env.js';
+
 import type { ConcordError } from '../../protocol/errors.js';
+import type { Env } from '../../protocol/platform/env.js';
 import type { NodeAuthorities } from '../../protocol/tls/authorities.js';
 import type { PemFiles } from '../../protocol/tls/credentials.js';
 import type { Callback } from './done.js';

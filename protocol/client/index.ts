@@ -1,20 +1,21 @@
 /** The client library of Concord: `const cluster = await connect({ nodes: ['127.0.0.1:7101'] })`. */
-import { isAddress } from '../address.js';
+
 import { LIMITS } from '../limits.js';
-import { SecretStore } from '../secret-store.js';
-import { decodeAsciiText } from '../secret-text.js';
-import { realEnv } from '../tcp.js';
+import { isAddress } from '../platform/address.js';
+import { realEnv } from '../platform/real-env.js';
+import { SecretStore } from '../secrets/secret-store.js';
+import { decodeAsciiText } from '../secrets/secret-text.js';
 import { SecretNetwork } from '../tls/secret-network.js';
 import { Client } from './cluster.js';
+import { createKeepaliveHandle } from './keepalive/thread.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import { checkName, checkTimeout, describeValue, throwInvalid } from './session/arguments.js';
 import type { ClientSettings } from './session/connection.js';
-import { createKeepaliveHandle } from './session/deputy/thread.js';
 import type { Cluster, ConnectOptions } from './types.js';
 
 export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
-export type * from '../node-state.js';
-export type { ArgumentOf, OperationName } from '../operations.js';
+export type * from '../schema/node-state.js';
+export type { ArgumentOf, OperationName } from '../schema/operations.js';
 export { WAIT_MS } from './locks/defaults.js';
 export type * from './types.js';
 

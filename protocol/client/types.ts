@@ -1,15 +1,15 @@
 /** The public types of a cluster connection. Queues, locks, the cache and files have their own `types.ts`. */
-import type { Env } from '../env.js';
-import type { ArgumentOf, OperationName } from '../operations.js';
+import type { Env } from '../platform/env.js';
+import type { ArgumentOf, OperationName } from '../schema/operations.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import type { Files } from './files/types.js';
+import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { Queue } from './queues/types.js';
-import type { KeepaliveThread } from './session/deputy/deputy.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
-export type { LockMode } from '../services/locks.js';
+export type { LockMode } from '../schema/services/locks.js';
 export type * from './cache/types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';

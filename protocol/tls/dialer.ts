@@ -10,7 +10,7 @@
  */
 import type { X509Certificate as Certificate, createHash as createHashFunction } from 'node:crypto';
 import type tlsModule from 'node:tls';
-import type { TrustSettings } from '../env.js';
+import type { TrustSettings } from '../platform/env.js';
 
 /**
  * Encodes an intermediate as a trust anchor. `allowPartialTrustChain` exists only from Node.js 20.18 and 22.9, but

@@ -3,17 +3,17 @@
 import { X509Certificate } from 'node:crypto';
 import type net from 'node:net';
 import tls from 'node:tls';
-import { formatAddress, isAddress } from '../address.js';
-import type { Network, Socket, SocketHandlers, TlsConnectOptions } from '../env.js';
 import { ConcordError } from '../errors.js';
-import { FrameWriter } from '../frame.js';
 import { LIMITS } from '../limits.js';
-import { connectOptionsFor, forwardSocketEvents, listenAt, realNetwork, wrapSocket } from '../tcp.js';
-import { addMessage } from '../wire.js';
-import { AcceptedSocket } from './accepted.js';
+import { formatAddress, isAddress } from '../platform/address.js';
+import type { Network, Socket, SocketHandlers, TlsConnectOptions } from '../platform/env.js';
+import { connectOptionsFor, forwardSocketEvents, listenAt, realNetwork, wrapSocket } from '../platform/real-env.js';
+import { FrameWriter } from '../wire/frame.js';
+import { addMessage } from '../wire/message-codec.js';
+import { AcceptedSocket } from './accepted-socket.js';
 import { buildTrustOptions, keyIdOf, readPeerChain } from './chain.js';
 import { type Credentials, extractCertificates, isIssuedFor, type PemFiles } from './credentials.js';
-import { HandshakeQueue } from './first-come.js';
+import { HandshakeQueue } from './handshake-queue.js';
 
 const TLS_FIRST_BYTE = 0x16;
 const FRAME_FIRST_BYTE = 0x00;

@@ -1,6 +1,6 @@
 /** Parses certificate and key files, and explains common errors in their format. */
 import { X509Certificate } from 'node:crypto';
-import { decodeAsciiText } from '../secret-text.js';
+import { decodeAsciiText } from '../secrets/secret-text.js';
 
 /** The name of the setting that gives a PEM file's path. */
 export type PemSettingName = 'cert' | 'key' | 'ca';

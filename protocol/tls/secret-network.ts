@@ -1,14 +1,20 @@
 /** The network of a client that authenticates with a secret. `createDialer` verifies the nodes. */
 import { createHash, X509Certificate } from 'node:crypto';
 import tls from 'node:tls';
-import { isAddress } from '../address.js';
-import type { ClientIdentity, Network, Socket, SocketHandlers, TrustSettings } from '../env.js';
 import { ConcordError } from '../errors.js';
-import { type SecretSource, SecretStore } from '../secret-store.js';
-import { connectOptionsFor, flattenAggregateError, forwardSocketEvents, realNetwork, wrapSocket } from '../tcp.js';
+import { isAddress } from '../platform/address.js';
+import type { ClientIdentity, Network, Socket, SocketHandlers, TrustSettings } from '../platform/env.js';
+import {
+  connectOptionsFor,
+  flattenAggregateError,
+  forwardSocketEvents,
+  realNetwork,
+  wrapSocket,
+} from '../platform/real-env.js';
+import { type SecretSource, SecretStore } from '../secrets/secret-store.js';
 import { buildTrustOptions, type TrustOptions } from './chain.js';
+import { DeferredSocket } from './deferred-socket.js';
 import { anchorPem, createDialer } from './dialer.js';
-import { DeferredSocket } from './late-socket.js';
 import { clarifyTlsError } from './network.js';
 
 export type { SecretSource };

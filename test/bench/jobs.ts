@@ -3,7 +3,7 @@
  * pay for these features. Runs only a shard's state machine: each job is produced, delivered to a worker and
  * acknowledged. The queue configurations are interleaved.
  */
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ANN, createQueueShard, PRODUCER } from '../unit/work-shard.js';
 
 const JOB_COUNT = 20_000;

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { parseAddress } from '../../protocol/address.js';
+import { parseAddress } from '../../protocol/platform/address.js';
 import { CertifiedCluster } from '../integration/certified-cluster.js';
 
 const SECONDS = 6;

@@ -5,7 +5,7 @@
  */
 import HashRing from 'hashring';
 import { planPlacements, type ShardPlacement } from '../../node/shards/plan.js';
-import { SHARDS_DEFAULT, shardOf } from '../../protocol/shards.js';
+import { SHARDS_DEFAULT, shardOf } from '../../protocol/schema/shards.js';
 
 const QUEUE_NAMES = Array.from({ length: 10_000 }, (_, i) => `queue-${i + 1}`);
 const REPLICA_COUNT = 3;

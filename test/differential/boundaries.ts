@@ -2,8 +2,8 @@
  * Sends a command with each numeric field of its argument at each boundary value. Random sequences alone miss most of
  * these cases.
  */
-import type { Field } from '../../protocol/fields.js';
-import type { DeclaredOperation } from '../../protocol/operations.js';
+import type { Field } from '../../protocol/encoding/fields.js';
+import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import type { ReplicaPair } from './pair.js';
 import { shapeOf } from './values.js';
 import type { DifferentialWorkload } from './workload.js';

@@ -2,10 +2,11 @@
  * Bulk mode: repeats one command until the state is too large for one response, then requests as much as possible from
  * every operation that returns a list. Finds by trial which parts of the argument can be unique or large.
  */
-import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
-import { type Field, tuple } from '../../protocol/fields.js';
+
+import { type Field, tuple } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { DeclaredOperation } from '../../protocol/operations.js';
+import type { DeclaredOperation } from '../../protocol/schema/operations.js';
+import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import type { ClientRequest } from './clients.js';
 import type { RandomChoices } from './dice.js';
 import type { ReplicaPair } from './pair.js';

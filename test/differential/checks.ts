@@ -4,9 +4,9 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/operations.js';
+import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/schema/operations.js';
 import type { Row } from './store.js';
 
 /** An upper bound on the size of a reply message excluding its result, in bytes. */

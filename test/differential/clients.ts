@@ -3,11 +3,16 @@ import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/services
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import { RULES_V4 } from '../../node/services/rules.js';
-import { encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import {
+  type DeclaredOperation,
+  findOperation,
+  OPERATIONS,
+  type OperationName,
+} from '../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { checkDeclaredResult, checkDeliverable, formatValue } from './checks.js';
 import type { ReplicaPair } from './pair.js';
 

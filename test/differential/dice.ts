@@ -1,4 +1,4 @@
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 import { seededRandom } from '../simulation/time.js';
 
 /** Makes random choices that are reproducible from a seed. */

@@ -18,7 +18,7 @@ import {
   type InternalEntry,
 } from '../../node/services/entry.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { RESOURCE_KINDS } from '../../protocol/rights.js';
+import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
 import type { SimulatedClients } from './clients.js';
 import type { RandomChoices } from './dice.js';
 import type { ReplicaPair } from './pair.js';

@@ -7,7 +7,7 @@ import type { Outcome } from '../../node/services/machine.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { createRowTransform, initialRows, RESTORE_JUMP } from '../../node/startup/new-cluster.js';
-import type { DeclaredOperation } from '../../protocol/operations.js';
+import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, formatOutcome, formatValue } from './checks.js';
 import { TestReplica } from './replica.js';
 import type { Row } from './store.js';

@@ -1,9 +1,9 @@
 /** Random sequences rarely remove an in-flight job of a message group, so this test removes one between steps. */
 import { expect } from 'chai';
 import { RULES_V4 } from '../../node/services/rules.js';
-import { decode, encode } from '../../protocol/codec.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
-import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
+import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 import { declarationOf } from './clients.js';
 import { RandomChoices } from './dice.js';
 import { ReplicaPair } from './pair.js';

@@ -14,7 +14,7 @@ import {
 import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { type Row, RowStore } from './store.js';
 
 type LoggedEntry = readonly [entry: Buffer, position: LogPosition];

@@ -1,8 +1,8 @@
 /** Runs one seed of the differential test. A run is determined by its seed and the operation declarations. */
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import { RULES_V3 } from '../../node/services/rules.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { sendBoundaries } from './boundaries.js';
 import { BulkLoader, canGrow, type TargetLimit } from './bulk.js';
 import { declarationOf } from './clients.js';

@@ -1,5 +1,5 @@
 /** Generates random values from the shapes of protocol fields, with no knowledge of specific operations. */
-import type { Field, FieldShape } from '../../protocol/fields.js';
+import type { Field, FieldShape } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { RandomChoices } from './dice.js';
 
@@ -65,7 +65,7 @@ const HINTS_PER_LIST_MAX = 4;
 /** @throws Error if the field has a hand-written check, because no values can be generated for it */
 export function shapeOf(field: Field<unknown>): FieldShape {
   if (field.shape !== undefined) return field.shape;
-  throw new Error(`the field "${field.typeName}" has no shape: build it from protocol/fields.ts`);
+  throw new Error(`the field "${field.typeName}" has no shape: build it from protocol/encoding/fields.ts`);
 }
 
 /** Returns the name of a field, such as `id`, or its type if it has no name. */

@@ -1,8 +1,8 @@
 /** Generates the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
 import { decodeEntry, type InternalEntry } from '../../node/services/entry.js';
-import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { DeclaredOperation } from '../../protocol/operations.js';
+import type { DeclaredOperation } from '../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import { formatValue } from './checks.js';
 import { type ClientRequest, type ClientSession, declarationOf, type Exchange, SimulatedClients } from './clients.js';
 import type { RandomChoices } from './dice.js';

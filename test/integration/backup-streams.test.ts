@@ -5,7 +5,12 @@ import { expect } from 'chai';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
 import { createRealEnvironment } from '../../node/world-real.js';
-import { BackupWriter, decodeClusterRecord, RECORD_KIND, readBackupRecords } from '../../protocol/backup.js';
+import {
+  BackupWriter,
+  decodeClusterRecord,
+  RECORD_KIND,
+  readBackupRecords,
+} from '../../protocol/backup/backup-format.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { createBomb, frameBytes, frameMessage, helloFrame } from './raw-client.js';
 
 const CONNECTIONS = 64;

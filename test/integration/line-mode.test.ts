@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { routeQueue } from '../../protocol/groups.js';
-import { SHARDS_DEFAULT } from '../../protocol/shards.js';
+import { routeQueue } from '../../protocol/schema/routing.js';
+import { SHARDS_DEFAULT } from '../../protocol/schema/shards.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { startTestCluster } from '../../tui/testing.js';
 

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { listMembers } from '../../protocol/client/admin/listings.js';
 import { connect } from '../../protocol/client/index.js';
-import { listMembers } from '../../protocol/client/listings.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { ChildProgram } from './program.js';
 

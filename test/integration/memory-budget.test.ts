@@ -1,8 +1,8 @@
 /** Tests the memory use of a real node whose shards hold far more queue data than its `memory_budget`. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
-import { encode } from '../../protocol/codec.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 import { MIB } from '../soak/figures.js';
 import { PeakUsage } from '../soak/memory.js';
 import { TestCluster } from './cluster.js';

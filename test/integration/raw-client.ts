@@ -1,7 +1,7 @@
 /** Sends raw bytes to a node, for tests that violate the protocol, and builds malicious payloads. */
 import { connect, type Socket } from 'node:net';
-import { decode, encode } from '../../protocol/codec.js';
-import { type Message, messageToArray } from '../../protocol/messages.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { type Message, messageToArray } from '../../protocol/wire/messages.js';
 import { hello as greeting } from '../unit/greetings.js';
 
 const BOMB_BYTES = 256 << 10;

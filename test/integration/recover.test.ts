@@ -9,7 +9,7 @@ import { SECTOR_BYTES } from '../../node/storage/record.js';
 import { realFileSystem } from '../../node/world/real-files.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import type { Cluster } from '../../protocol/client/index.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 import { alterRow } from '../stored-rows.js';
 import { type TestCluster, useClusters } from './cluster.js';
 import { expectRejection } from './local-cluster.js';

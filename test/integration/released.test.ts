@@ -13,7 +13,7 @@ import { restoreBackup } from '../../node/startup/restore-backup.js';
 import type { Environment } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import type { Network } from '../../protocol/env.js';
+import type { Network } from '../../protocol/platform/env.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';

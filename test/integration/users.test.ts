@@ -2,14 +2,14 @@
 
 import net from 'node:net';
 import { expect } from 'chai';
-import { parseAddress } from '../../protocol/address.js';
 import type { Cluster } from '../../protocol/client/index.js';
-import { dial } from '../../protocol/connection.js';
-import type { Env } from '../../protocol/env.js';
-import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { METRIC_PREFIX } from '../../protocol/metrics.js';
-import { realEnv } from '../../protocol/tcp.js';
+import { parseAddress } from '../../protocol/platform/address.js';
+import type { Env } from '../../protocol/platform/env.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
+import { METRIC_PREFIX } from '../../protocol/schema/metrics.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
+import { dial } from '../../protocol/wire/connection.js';
+import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import { LOGIN_METRICS } from '../unit/process-metrics.js';
 import { networkKnowing } from '../unit/trusting-network.js';
 import { CertifiedCluster } from './certified-cluster.js';

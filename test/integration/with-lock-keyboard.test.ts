@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { expect } from 'chai';
-import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
+import { SIGNAL_DEBOUNCE_MS } from '../../protocol/platform/signal-debounce.js';
 import { until } from './until.js';
 
 const WITH_LOCK = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));

@@ -4,11 +4,11 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
-import { dial } from '../../protocol/connection.js';
-import type { Env } from '../../protocol/env.js';
-import { PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { realEnv } from '../../protocol/tcp.js';
+import type { Env } from '../../protocol/platform/env.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
+import { dial } from '../../protocol/wire/connection.js';
+import { PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 
 const [count = '0', ...addresses] = process.argv.slice(2);
 const secrets = (process.env['SECRETS'] ?? '').split(' ');

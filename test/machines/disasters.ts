@@ -3,7 +3,7 @@
  */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { type AuditResult, CheckingClient } from './checking-client.js';
 import type { SimulatedMachine } from './machine.js';
 import { addNode, awaitOutput, NODE_SCRIPT, print, runConcord, type TestSite, verify } from './site.js';

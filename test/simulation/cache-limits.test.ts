@@ -1,11 +1,11 @@
 /** Tests the cache with many keys and with large values. */
 import { expect } from 'chai';
+import { validateArgument } from '../../node/engine/validate.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
-import { CACHE_SERVICE } from '../../protocol/services/cache.js';
-import { validateArgument } from '../../protocol/validate.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
+import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import { collectKeys, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
 import { expectFailure, RawClient } from './words.js';

@@ -3,11 +3,11 @@
  * behaves as a linearizable register.
  */
 import type { Node } from '../../node/node.js';
-import { withDecodedValue } from '../../protocol/client/cache/wire.js';
 import type { CallOptions, Cluster, Written } from '../../protocol/client/types.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { withDecodedValue } from '../../protocol/coherence/wire.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/services/cache.js';
+import { LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { CallChecker } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { checkLinearizable } from './history/check.js';

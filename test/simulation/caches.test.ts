@@ -4,8 +4,8 @@
  */
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
-import { decode } from '../../protocol/codec.js';
-import { shardGroupName, shardOf } from '../../protocol/shards.js';
+import { decode } from '../../protocol/encoding/codec.js';
+import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import type { SimulatedCluster } from './cluster.js';
 import { findCacheLosses } from './losses.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from './words.js';

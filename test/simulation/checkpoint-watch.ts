@@ -8,7 +8,7 @@ import { createCoordinationMachine, createShardMachine, type MachineLimits } fro
 import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 import { StorageError } from '../../node/storage/errors.js';
 import type { StoredMetadata } from '../../node/world/state-store.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { InvariantViolation } from './promise.js';
 import type { CommittedEntry } from './shadow.js';
 import { type StoreContent, unsealValue } from './store-state.js';

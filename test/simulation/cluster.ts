@@ -8,9 +8,9 @@ import { allMembers } from '../../node/raft/quorum.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { connect } from '../../protocol/client/index.js';
-import { createRenewer } from '../../protocol/client/session/deputy/deputy.js';
+import { createRenewer } from '../../protocol/client/keepalive/renewer.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
-import type { ClientIdentity, Network } from '../../protocol/env.js';
+import type { ClientIdentity, Network } from '../../protocol/platform/env.js';
 import { SimulatedNodes } from './nodes.js';
 import type { SimulatedProcess } from './time.js';
 

@@ -2,9 +2,9 @@
  * A simulated TCP connection: its two endpoints, the bytes in flight between them, and the ways in which it can close.
  */
 
-import type { Socket, SocketHandlers } from '../../protocol/env.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { decodeMessage } from '../../protocol/wire.js';
+import type { Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import { decodeMessage } from '../../protocol/wire/message-codec.js';
 import type { FrameFaults, SimulatedNetwork } from './network.js';
 import type { SimulatedProcess } from './time.js';
 

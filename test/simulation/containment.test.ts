@@ -3,7 +3,7 @@
  * loss.
  */
 import { expect } from 'chai';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { SoftwareFaults } from './software-faults.js';
 import {

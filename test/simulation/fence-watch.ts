@@ -3,7 +3,7 @@
  */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
-import { parseFence } from '../../protocol/fence.js';
+import { parseFence } from '../../protocol/schema/fence.js';
 import { InvariantViolation } from './promise.js';
 
 /** Error codes with which a command is rejected before its fencing token is checked. */

@@ -2,7 +2,7 @@
  * The resources that locks protect in the lock workload. Holders read, modify and write them with their fencing tokens.
  */
 import type { Cluster } from '../../protocol/client/types.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { CallResult } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { FencedCounter } from './guarded.js';

@@ -4,10 +4,10 @@
  */
 import { createHash } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/index.js';
-import { decode, encode } from '../../protocol/codec.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import { type ArgumentOf, OPERATIONS } from '../../protocol/operations.js';
-import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../protocol/schema/services/files.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { RawClient } from './words.js';
 

@@ -1,6 +1,6 @@
 /** Tests that the leader verifies that a new file version's chunks exist before it proposes the command. */
 import { expect } from 'chai';
-import type { ArgumentOf } from '../../protocol/operations.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { FileClient, pseudoRandomBytes, sha256 } from './file-client.js';
 import { startCluster } from './words.js';
 

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { hashToString } from '../../node/services/files/rows.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { SimulatedCluster } from './cluster.js';
 import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
 import { EnqueueLoad, leaderOf, makeLeader, membersOf, SMALL_BUDGETS, STEP_TIMEOUT_MS, startCluster } from './words.js';

@@ -5,7 +5,7 @@
  */
 
 import type { Callback, File, FileSystem, OpenOptions } from '../../node/world/world.js';
-import type { Random, Scheduler } from '../../protocol/env.js';
+import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { type DiskCall, DiskFaults, type DiskOperation, SimulatedFileError } from './faults.js';
 import { type DirectoryEntry, SimulatedDirectory } from './folder.js';
 import { type CrashOutcome, Inode } from './inode.js';

@@ -2,7 +2,7 @@
  * A directory on a simulated disk. Changes to its entries become durable in order, and only when the directory is
  * synced.
  */
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 import type { CrashOutcome, Inode } from './inode.js';
 
 /** A file or a subdirectory. */

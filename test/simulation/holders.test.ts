@@ -5,12 +5,12 @@
 import { expect } from 'chai';
 import { isReleasingOwnHold } from '../../node/requests/letting-go.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
-import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { type Permission, parsePermissions } from '../../protocol/rights.js';
-import { hashSecret } from '../../protocol/secret.js';
-import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
-import { packPermissions } from '../../protocol/services/users.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { type Permission, parsePermissions } from '../../protocol/schema/primitives/permissions.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { packPermissions } from '../../protocol/schema/services/users.js';
+import { hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, waitForConvergence } from './words.js';
 

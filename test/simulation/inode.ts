@@ -2,7 +2,7 @@
  * The content of a simulated file: the page cache, which readers see, and the durable copy, which survives a power
  * failure.
  */
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 
 /** The largest unit that the disk writes atomically. */
 export const SECTOR_BYTES = 512;

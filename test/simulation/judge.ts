@@ -11,7 +11,7 @@ import { lastIndexOf } from '../../node/raft/run.js';
 import type { Configuration } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { CheckpointMetadata } from '../../node/storage/checkpoint-head.js';
-import type { Message } from '../../protocol/messages.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { GroupHistory, type GroupHistoryContext } from './group-facts.js';
 import { InvariantViolation } from './promise.js';
 import type { CommittedEntry } from './shadow.js';

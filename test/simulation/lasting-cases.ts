@@ -3,10 +3,10 @@
  * end.
  */
 import type { Cluster } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
-import type { OperationName } from '../../protocol/operations.js';
-import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
-import { LOCK_MODES } from '../../protocol/services/locks.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { OperationName } from '../../protocol/schema/operations.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
 
 const LONG_WAIT_MS = 60_000;
 const { s: S, x: X } = LOCK_MODES;

@@ -5,11 +5,11 @@
 import { expect } from 'chai';
 import type { Cluster, Task } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import { OPERATIONS } from '../../protocol/operations.js';
-import { RESOURCE_KINDS } from '../../protocol/rights.js';
-import { hashSecret } from '../../protocol/secret.js';
-import type { LastingEffect } from '../../protocol/services/service.js';
-import type { PackedPermission } from '../../protocol/services/users.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
+import type { LastingEffect } from '../../protocol/schema/services/service.js';
+import type { PackedPermission } from '../../protocol/schema/services/users.js';
+import { hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { type CaseContext, HOLD_CASES, OTHER_WAIT_CASES, WAIT_CASES } from './lasting-cases.js';
 import { makeLeader, waitForConvergence, waitForLeader } from './words.js';

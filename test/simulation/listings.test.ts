@@ -3,11 +3,11 @@
  * of all groups.
  */
 import { expect } from 'chai';
+import { addSecret, listSecrets } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
-import { type Permission, parsePermissions } from '../../protocol/rights.js';
-import { generateSecret, hashSecret } from '../../protocol/secret.js';
-import { packPermissions } from '../../protocol/services/users.js';
+import { type Permission, parsePermissions } from '../../protocol/schema/primitives/permissions.js';
+import { packPermissions } from '../../protocol/schema/services/users.js';
+import { generateSecret, hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { makeLeader, waitForConvergence, waitForLeader } from './words.js';
 

@@ -5,7 +5,7 @@
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
 import type { SessionService } from '../../node/services/sessions.js';
-import { isCacheClient } from '../../protocol/services/cache.js';
+import { isCacheClient } from '../../protocol/schema/services/cache.js';
 import { InvariantViolation } from './promise.js';
 
 /** Checks which client ends each cache session while the coordination group's log is replayed. */

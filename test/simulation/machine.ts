@@ -8,7 +8,7 @@ import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/st
 import type { Identity } from '../../node/storage/identity.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import type { Environment, FileError } from '../../node/world/world.js';
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 import { ALLOWED_ERRORS } from './fair.js';
 import type { SimulatedDisk } from './files.js';
 import type { SimulatedNetwork } from './network.js';

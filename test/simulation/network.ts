@@ -1,5 +1,12 @@
 /** A simulated network: listening addresses, reachability between processes, delays and frame faults. */
-import type { Listener, Network, Random, Socket, SocketHandlers, TlsConnectOptions } from '../../protocol/env.js';
+import type {
+  Listener,
+  Network,
+  Random,
+  Socket,
+  SocketHandlers,
+  TlsConnectOptions,
+} from '../../protocol/platform/env.js';
 import { Connection } from './connection.js';
 import type { SimulatedProcess, SimulatedTime } from './time.js';
 

@@ -3,10 +3,10 @@
  * fails if a peer sends it a newer entry or message.
  */
 import { decodeEntryBatch, ENTRIES_VERSION, forEachEntry } from '../../node/raft/run.js';
-import type { Network, Socket, SocketHandlers } from '../../protocol/env.js';
-import { FrameWriter } from '../../protocol/frame.js';
-import type { Message } from '../../protocol/messages.js';
-import { addMessage, decodeMessage } from '../../protocol/wire.js';
+import type { Network, Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import { FrameWriter } from '../../protocol/wire/frame.js';
+import { addMessage, decodeMessage } from '../../protocol/wire/message-codec.js';
+import type { Message } from '../../protocol/wire/messages.js';
 
 /** Size of the length prefix of each frame. */
 const PREFIX_BYTES = 4;

@@ -1,6 +1,6 @@
 /** The operator of a simulated cluster, who sends membership and replication commands with a long timeout. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import type { SimulatedCluster } from './cluster.js';
 import { ALLOWED_ERRORS } from './fair.js';
 import { InvariantViolation } from './promise.js';

@@ -3,7 +3,7 @@
  */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { Cluster, OperationOptions } from '../../protocol/client/types.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { CallChecker, type CallResult } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { checkLinearizable } from './history/check.js';

@@ -1,11 +1,11 @@
 /** Tests that one reachable node is enough for a client, because that node proxies connections to all others. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
-import { dial } from '../../protocol/connection.js';
-import type { Socket, SocketHandlers } from '../../protocol/env.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { hashSecret } from '../../protocol/secret.js';
+import type { Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { hashSecret } from '../../protocol/secrets/secret.js';
+import { dial } from '../../protocol/wire/connection.js';
+import { PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import { SimulatedCluster } from './cluster.js';
 import { leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster } from './words.js';
 

@@ -1,6 +1,6 @@
 /** Tests that a revocation which a node has applied stays in effect when the node restarts from an older checkpoint. */
 import { expect } from 'chai';
-import { hashSecret } from '../../protocol/secret.js';
+import { hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, waitForConvergence } from './words.js';
 

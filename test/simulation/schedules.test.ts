@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { QueueService } from '../../node/services/queues/queues.js';
 import type { Cluster, Queue } from '../../protocol/client/types.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { SimulatedCluster } from './cluster.js';
 import { replayCommands } from './features/answers.js';
 import { CronRunChecker } from './features/schedule-runs.js';

@@ -7,7 +7,7 @@ import type { SessionService } from '../../node/services/sessions.js';
 import type { Table } from '../../node/services/table.js';
 import type { Tables } from '../../node/services/tables.js';
 import { readArgument } from '../../node/services/values.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { InvariantViolation } from './promise.js';
 
 interface SemaphoreRow {

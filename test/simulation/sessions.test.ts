@@ -4,10 +4,10 @@
  */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
-import type { Message } from '../../protocol/messages.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { leaderOf, makeLeader, RawClient, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './words.js';
 

@@ -9,10 +9,10 @@ import { createCoordinationMachine, createShardMachine, type MachineLimits } fro
 import { openQueueWaiters } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import type { WaitQueues } from '../../node/services/waiters.js';
-import { decode, encode } from '../../protocol/codec.js';
-import type { Envelope } from '../../protocol/envelope.js';
-import { COORDINATION_GROUP, routeQueue } from '../../protocol/groups.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { COORDINATION_GROUP, routeQueue } from '../../protocol/schema/routing.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
 import { WallTimeChecker } from './date-watch.js';
 import { FenceChecker } from './fence-watch.js';
 import { CacheSessionChecker } from './living-caches.js';

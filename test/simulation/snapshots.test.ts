@@ -4,8 +4,8 @@
  */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import { decodeMessage } from '../../protocol/wire.js';
+import { decodeMessage } from '../../protocol/wire/message-codec.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { blockLinks, linksBetween } from './stage.js';
 import {

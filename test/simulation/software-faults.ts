@@ -2,8 +2,8 @@
 import type { Replica } from '../../node/replicas/replica.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ComparisonResult, GroupState } from '../../protocol/node-state.js';
-import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import type { ComparisonResult, GroupState } from '../../protocol/schema/node-state.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { alterRow } from '../stored-rows.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';

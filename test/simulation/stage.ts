@@ -1,5 +1,5 @@
 /** The context that every fault receives, and helpers for choosing nodes and blocking links. */
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { Dice, SeedConfig } from './swarm.js';
 

@@ -13,7 +13,7 @@ import type {
   StoreTransaction,
 } from '../../node/world/state-store.js';
 import type { Callback, FileError } from '../../node/world/world.js';
-import type { Random, Scheduler } from '../../protocol/env.js';
+import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { type DiskFaults, SimulatedFileError } from './faults.js';
 import {
   applyChanges,

@@ -7,7 +7,7 @@
 
 import type { StateStore, StateStoreProvider, StoredMetadata } from '../../node/world/state-store.js';
 import type { Callback } from '../../node/world/world.js';
-import type { Random, Scheduler } from '../../protocol/env.js';
+import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import type { DiskFaults } from './faults.js';
 import {
   type DeliverCallback,

@@ -1,8 +1,8 @@
 /** Tests that invalid input and connection floods from unknown peers do not affect members or clients. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
-import type { Socket } from '../../protocol/env.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { Socket } from '../../protocol/platform/env.js';
 import type { SimulatedCluster } from './cluster.js';
 import { type LoadedCluster, RawClient, STEP_TIMEOUT_MS, startClusterUnderLoad } from './words.js';
 

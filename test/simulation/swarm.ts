@@ -4,7 +4,7 @@ import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
 import type { MachineLimits } from '../../node/services/machines.js';
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 import type { MembershipConfig } from './changes.js';
 import { ADDED_FAULT_NAMES, BASE_FAULT_NAMES, CORRUPTING_FAULTS, type FaultName } from './mischief.js';
 import { CACHE_FAULTS } from './mischief-caches.js';

@@ -2,7 +2,7 @@
  * Virtual time for a simulated cluster: one event queue, and a separate clock for each process. A process can be
  * killed, paused or blocked.
  */
-import type { Random, Scheduler, Timer } from '../../protocol/env.js';
+import type { Random, Scheduler, Timer } from '../../protocol/platform/env.js';
 
 /** What wakes a process: one of its own timers, or external input. */
 type EventKind = 'timer' | 'input';

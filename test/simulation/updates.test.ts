@@ -5,7 +5,7 @@
  */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
 import { FencedCounter } from './guarded.js';

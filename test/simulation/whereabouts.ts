@@ -6,8 +6,8 @@ import { isQuorum } from '../../node/raft/quorum.js';
 import type { Member } from '../../node/services/cluster/members.js';
 import { hasZoneChoice } from '../../node/shards/assignment.js';
 import { chooseVoters } from '../../node/shards/voters.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { domainSizes, spreadEvenly } from '../../protocol/replication.js';
+import { domainSizes, spreadEvenly } from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { SimulatedCluster } from './cluster.js';
 
 /** Maximum ratio of a node's replica count to the mean. The resulting limit is rounded up. */

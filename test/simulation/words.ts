@@ -2,9 +2,9 @@
  * Helpers for scripted simulator tests: starting a cluster, placing leaders, generating load and sending raw messages.
  */
 import type { Cluster, Queue } from '../../protocol/client/types.js';
-import { type Connection, dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
+import { type Connection, dial } from '../../protocol/wire/connection.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import { hello } from '../unit/greetings.js';
 import { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';

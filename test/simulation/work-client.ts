@@ -2,7 +2,7 @@
  * A client that produces and consumes jobs. It randomly acks, nacks, releases, rejects or abandons them, and records
  * every action.
  */
-import { visibilityFor, type WorkerTask } from '../../protocol/client/queues/task.js';
+import { visibilityFor, type WorkerTask } from '../../protocol/client/queues/worker-task.js';
 import type { CallOptions, Cluster, Message, Task } from '../../protocol/client/types.js';
 import type { Dice } from './swarm.js';
 import type { DeliveryRecord, ProduceRecord, RequestOutcome, WorkerAction } from './work-judge.js';

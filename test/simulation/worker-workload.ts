@@ -4,7 +4,7 @@
  */
 import type { Node } from '../../node/node.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { routeQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/schema/routing.js';
 import { CallChecker } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { InvariantViolation } from './promise.js';

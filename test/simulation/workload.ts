@@ -4,8 +4,8 @@
  */
 import type { Node } from '../../node/node.js';
 import type { Cluster, Member } from '../../protocol/client/types.js';
-import type { ClientIdentity } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
+import type { ClientIdentity } from '../../protocol/platform/env.js';
 import type { CallChecker } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { InvariantViolation } from './promise.js';

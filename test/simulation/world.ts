@@ -2,7 +2,7 @@
  * A simulated environment: virtual time, randomness and a network from one seed, with a trace and methods that advance
  * time.
  */
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 import { SimulatedNetwork } from './network.js';
 import { InvariantViolation } from './promise.js';
 import { SimulatedTime, seededRandom } from './time.js';

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NearCache } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP, routeOperation } from '../../protocol/groups.js';
+import { COORDINATION_GROUP, routeOperation } from '../../protocol/schema/routing.js';
 import { TestCluster } from '../integration/cluster.js';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { HistoryRecorder } from '../simulation/history/history.js';

@@ -1,5 +1,5 @@
 /** Makes random choices that are reproducible from a seed. */
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 import { seededRandom } from '../simulation/time.js';
 
 export class SoakRandom {

@@ -5,7 +5,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { MessageBodies } from './bodies.js';

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { routeQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/schema/routing.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { Dice as WorkDice } from '../simulation/swarm.js';

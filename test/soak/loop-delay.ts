@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import type { MetricRow } from '../../protocol/metrics.js';
+import type { MetricRow } from '../../protocol/schema/metrics.js';
 import { percentile } from './figures.js';
 import { type DelaySamples, SAMPLE_INTERVAL_MS } from './loop-probe.js';
 

@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { SHARDS_DEFAULT } from '../../protocol/shards.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { SHARDS_DEFAULT } from '../../protocol/schema/shards.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { MessageBodies } from './bodies.js';

@@ -6,7 +6,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { TestCluster } from '../integration/cluster.js';
 import { MIB } from './figures.js';
 import type { CriterionResult } from './finding.js';

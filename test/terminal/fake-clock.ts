@@ -1,5 +1,5 @@
 /** A clock that advances only when a test calls `advance`. */
-import type { Timer } from '../../protocol/env.js';
+import type { Timer } from '../../protocol/platform/env.js';
 import type { ScreenClock } from '../../tui/session/store.js';
 
 /** The initial wall-clock time. It is built from local time, so that it prints identically in every time zone. */

@@ -1,6 +1,13 @@
 /** Scenarios for TUI tests, such as an ordinary session, a failover, corruption and a larger cluster. */
 import type { Observation } from '../../protocol/client/types.js';
-import type { CacheLine, CacheState, LockState, QueueState, RecentFile, SlowState } from '../../protocol/node-state.js';
+import type {
+  CacheLine,
+  CacheState,
+  LockState,
+  QueueState,
+  RecentFile,
+  SlowState,
+} from '../../protocol/schema/node-state.js';
 import { SAMPLE_TRACE } from '../unit/traced.js';
 import type { RenderedScreen } from './picture.js';
 import {

@@ -1,7 +1,7 @@
 /** Builders for a fake cluster in TUI tests: status events, command replies and a small grammar. */
 import type { Observation } from '../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../protocol/errors.js';
-import type { GroupState, NodeState } from '../../protocol/node-state.js';
+import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
 import type { LocalNode, ProcessState } from '../../tui/cluster/types.js';
 import { type CompletionCandidate, parseCommand } from '../../tui/grammar/index.js';
 import type { PromptGrammar } from '../../tui/session/context.js';

@@ -2,7 +2,7 @@
 import '../../tui/env.js';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { CacheLine } from '../../protocol/node-state.js';
+import type { CacheLine } from '../../protocol/schema/node-state.js';
 import type { PanelName } from '../../tui/session/state.js';
 import { cursorPosition } from '../../tui/view/console-rows.js';
 import { createTheme } from '../../tui/view/look.js';

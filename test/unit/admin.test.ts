@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { AdminHandler } from '../../node/requests/admin.js';
 import { encodeFirstCommandEntry } from '../../node/services/entry.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 

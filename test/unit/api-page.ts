@@ -9,14 +9,18 @@ const WIDTH = 120;
 /** The sections of the page, and the modules whose exports each one lists. */
 const SECTIONS: Readonly<Record<string, readonly string[]>> = {
   Connection: ['protocol/client/index', 'protocol/client/types', 'protocol/client/links/member'],
-  'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/operations'],
+  'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/schema/operations'],
   Queues: ['protocol/client/queues/types'],
-  'Locks and semaphores': ['protocol/client/locks/types', 'protocol/services/locks', 'protocol/client/locks/defaults'],
+  'Locks and semaphores': [
+    'protocol/client/locks/types',
+    'protocol/schema/services/locks',
+    'protocol/client/locks/defaults',
+  ],
   'Key-value cache': ['protocol/client/cache/types'],
   'File storage': ['protocol/client/files/types'],
   Errors: ['protocol/errors'],
   'Test clusters': ['tui/testing'],
-  'Node state': ['protocol/node-state'],
+  'Node state': ['protocol/schema/node-state'],
 };
 
 const INTRODUCTION = `This page is generated from the library's doc comments. \`npm run golden\` updates it.

@@ -3,12 +3,12 @@ import { expect } from 'chai';
 import { FAULT_COMMANDS } from '../../node/faults/injection.js';
 import type { Client } from '../../node/network/client.js';
 import { type AuditLine, AuditLog } from '../../node/requests/audit.js';
-import { encode } from '../../protocol/codec.js';
-import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message } from '../../protocol/messages.js';
-import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { hashSecret } from '../../protocol/secret.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { hashSecret } from '../../protocol/secrets/secret.js';
+import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { FakeEnv } from './fake-world.js';
 
 const ADDRESS = '127.0.0.1:5000';

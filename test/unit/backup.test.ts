@@ -6,7 +6,7 @@ import {
   decodeClusterRecord,
   RECORD_KIND,
   readBackupRecords,
-} from '../../protocol/backup.js';
+} from '../../protocol/backup/backup-format.js';
 
 const writer = new BackupWriter();
 const COMPLETE_BACKUP = Buffer.concat([

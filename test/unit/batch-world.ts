@@ -1,6 +1,6 @@
 /** Runs batch files against a fake cluster, with a clock that advances only when the batch waits. */
 
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { BatchClock } from '../../tui/batch/attempt.js';
 import type { Batch } from '../../tui/batch/batch.js';

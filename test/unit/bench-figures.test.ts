@@ -2,7 +2,7 @@
  * Tests the results of `concord bench`: resource usage between two samples, derived statistics, and 80-column tables.
  */
 import { expect } from 'chai';
-import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/metrics.js';
+import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/schema/metrics.js';
 import { summarizeFailover } from '../../tui/bench/failover.js';
 import { type IdleResult, type LoadResult, summarizeLoad } from '../../tui/bench/figures.js';
 import { LatencyHistogram } from '../../tui/bench/histogram.js';

@@ -4,8 +4,8 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { decodeBody, decodePlainBody } from '../../protocol/body-value.js';
-import { encode } from '../../protocol/codec.js';
+import { decodeBody, decodePlainBody } from '../../protocol/encoding/body-value.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { arbitraryValue } from './values.js';
 
 const fromHex = (hex: string) => Buffer.from(hex.replaceAll(' ', ''), 'hex');

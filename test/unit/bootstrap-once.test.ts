@@ -9,7 +9,7 @@ import { checkBootstrap, recordRestore } from '../../node/startup/founding.js';
 import { chooseId } from '../../node/startup/rejoin.js';
 import { isFromFormerCluster } from '../../node/startup/second-cluster.js';
 import { newIdentity } from '../../node/storage/identity.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 
 const RELEASED_HEADER = '# Written by `concord-node setup`. All settings: concord-node --help\n';
 const PEERS = 'peers: { n1: 127.0.0.1:7101 }\n';

@@ -4,7 +4,7 @@
  */
 import { Bootstrap, isComplete, type PeerIntroduction } from '../../node/network/bootstrap.js';
 import { type Identity, newIdentity } from '../../node/storage/identity.js';
-import type { Random } from '../../protocol/env.js';
+import type { Random } from '../../protocol/platform/env.js';
 
 /** A handshake message in flight. It is dropped if its sender or receiver has restarted since it was sent. */
 interface HandshakeMessage {

@@ -3,18 +3,18 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { compileFastValidator } from '../../node/engine/fast-validator.js';
+import { findViolation, validateArgument } from '../../node/engine/validate.js';
 import { keyPrefixOf } from '../../node/services/cut.js';
 import { stringKey } from '../../node/services/keys.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { FAILURES_MAX } from '../../node/services/messages/states.js';
 import { UserService } from '../../node/services/users/users.js';
-import { compileFastValidator } from '../../protocol/accepts.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { type Field, list, orNull, tuple, u32 } from '../../protocol/fields.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { type Field, list, orNull, tuple, u32 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
-import { findViolation, validateArgument } from '../../protocol/validate.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 import { TestReplica } from './replica.js';
 
 const BODY = Buffer.from([1]);
@@ -82,7 +82,7 @@ describe('declared argument bounds', () => {
     const unboundedFields = Object.entries(OPERATIONS).flatMap(([name, { argument }]) =>
       findUnboundedTypes(argument).map((holds) => `${name}: ${holds}`),
     );
-    expect(unboundedFields, 'declare these with a function of protocol/bounds.ts').to.deep.equal([]);
+    expect(unboundedFields, 'declare these with a function of protocol/schema/primitives/bounds.ts').to.deep.equal([]);
     expect(findUnboundedTypes(tuple(list(orNull(u32), 1)))).to.deep.equal(['u32']);
   });
 

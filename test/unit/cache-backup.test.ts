@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { BackupReplication } from '../../node/cache/keeping.js';
-import { TimerHeap } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { FakeEnv } from './fake-world.js';
 import { STUB_HOST, STUB_PEERS } from './keeping-world.js';
 

@@ -4,11 +4,11 @@
  */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import type { CacheAction, ControllerSettings } from '../../protocol/client/cache/actions.js';
-import { CacheController } from '../../protocol/client/cache/controller.js';
-import { STATE_CHANGES } from '../../protocol/client/cache/history.js';
-import { TRANSITIONS } from '../../protocol/client/cache/transitions.js';
-import type { LineEvent, LineState } from '../../protocol/services/cache.js';
+import type { CacheAction, ControllerSettings } from '../../protocol/coherence/actions.js';
+import { CacheController } from '../../protocol/coherence/controller.js';
+import { STATE_CHANGES } from '../../protocol/coherence/history.js';
+import { TRANSITIONS } from '../../protocol/coherence/transitions.js';
+import type { LineEvent, LineState } from '../../protocol/schema/services/cache.js';
 import { CacheSimulation, type CacheSimulationOptions } from './cache-world.js';
 
 const SEEDS = 100;

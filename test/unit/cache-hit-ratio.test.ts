@@ -1,6 +1,6 @@
 /** Tests that the cache has exactly as many hits as a reference LRU of the same size on the same trace. */
 import { expect } from 'chai';
-import { CacheController } from '../../protocol/client/cache/controller.js';
+import { CacheController } from '../../protocol/coherence/controller.js';
 import { seededRandom } from '../simulation/time.js';
 
 const KEY_COUNT = 1000;

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { BackupReplication } from '../../node/cache/keeping.js';
-import { TimerHeap } from '../../protocol/alarms.js';
-import { encodeBackupRecord } from '../../protocol/client/cache/wire.js';
+import { encodeBackupRecord } from '../../protocol/coherence/wire.js';
+import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { SimulatedTime } from '../simulation/time.js';
 import { STUB_HOST, STUB_PEERS } from './keeping-world.js';
 

@@ -1,7 +1,7 @@
 /** Checks the table of cache line transitions in node/docs/design/cache.md against the source. UPDATE=1 rewrites it. */
 import { expect } from 'chai';
-import { TRANSITIONS, type TransitionAction } from '../../protocol/client/cache/transitions.js';
-import type { LineEvent, LineState } from '../../protocol/services/cache.js';
+import { TRANSITIONS, type TransitionAction } from '../../protocol/coherence/transitions.js';
+import type { LineEvent, LineState } from '../../protocol/schema/services/cache.js';
 import { readGeneratedPage, replaceSection } from './page.js';
 
 const PAGE = 'node/docs/design/cache.md';

@@ -1,9 +1,9 @@
 /** Tests how the cache decodes values that it receives. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { decodeBackupRecord, decodeCacheWrite, decodeGrant } from '../../protocol/client/cache/wire.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { HOLD_STATE } from '../../protocol/services/cache.js';
+import { decodeBackupRecord, decodeCacheWrite, decodeGrant } from '../../protocol/coherence/wire.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { HOLD_STATE } from '../../protocol/schema/services/cache.js';
 
 describe('decoding of cache values', () => {
   const value = Buffer.from('Balikpapan');

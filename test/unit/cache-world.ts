@@ -4,9 +4,9 @@
  */
 import { expect } from 'chai';
 import { type BackupRecord, BackupRecords } from '../../node/cache/backups.js';
-import type { CacheAction, ControllerSettings } from '../../protocol/client/cache/actions.js';
-import { CacheController } from '../../protocol/client/cache/controller.js';
-import type { CacheWrite, LineRecord } from '../../protocol/client/cache/line.js';
+import type { CacheAction, ControllerSettings } from '../../protocol/coherence/actions.js';
+import type { CacheWrite, LineRecord } from '../../protocol/coherence/cache-line.js';
+import { CacheController } from '../../protocol/coherence/controller.js';
 import { seededRandom } from '../simulation/time.js';
 import { FakeCacheShard, type ShardMessage } from './line-directory.js';
 

@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../protocol/client/index.js';
-import type { Network } from '../../protocol/env.js';
-import { decodeEnvelope } from '../../protocol/envelope.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import type { Network } from '../../protocol/platform/env.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeEnv } from './fake-world.js';
 

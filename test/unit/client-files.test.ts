@@ -17,7 +17,7 @@ import {
   type FileProgress,
   type FileSource,
 } from '../../protocol/client/index.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { pseudoRandomBytes, sha256 } from '../simulation/file-client.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeFiles } from './fake-files.js';

@@ -5,12 +5,12 @@
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { listKeys } from '../../protocol/client/cache/keys.js';
+import { listKeys } from '../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
-import { type Destination, routeQueue } from '../../protocol/groups.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
-import { CACHE_SERVICE, TAKE_MODE } from '../../protocol/services/cache.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
+import { type Destination, routeQueue } from '../../protocol/schema/routing.js';
+import { CACHE_SERVICE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { responseOf, TestReplica } from './replica.js';
 
 const SHARDS = 3;

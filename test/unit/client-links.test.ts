@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
-import type { Socket, SocketHandlers } from '../../protocol/env.js';
+import type { Socket, SocketHandlers } from '../../protocol/platform/env.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeEnv } from './fake-world.js';
 

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import type { Lock } from '../../protocol/client/index.js';
-import { LOCK_MODES } from '../../protocol/services/locks.js';
+import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
 import { useLockClients } from './lock-clients.js';
 
 describe('client locks of one owner', () => {

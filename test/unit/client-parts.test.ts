@@ -5,9 +5,9 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { describe, it } from 'mocha';
-import { CallbackTimer, TimerHeap, UNSET_SLOT } from '../../protocol/alarms.js';
 import { Backoff } from '../../protocol/client/links/backoff.js';
 import { LeaderTable } from '../../protocol/client/links/leaders.js';
+import { CallbackTimer, TimerHeap, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
 import { FakeEnv } from './fake-world.js';
 
 /** Returns a function that counts the scheduler timers set after this call. */

@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import type { Task, WorkFailure } from '../../protocol/client/types.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { formatReceipt, parseReceipt } from '../../protocol/delivery.js';
-import { decodeEnvelope } from '../../protocol/envelope.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { formatReceipt, parseReceipt } from '../../protocol/schema/receipt.js';
+import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeEnv } from './fake-world.js';
 

@@ -4,11 +4,11 @@
  */
 import { expect } from 'chai';
 import { type ClientConnection, ClientRegistry } from '../../node/network/clients.js';
-import { encode } from '../../protocol/codec.js';
-import { accept, type Connection, dial } from '../../protocol/connection.js';
-import type { Socket } from '../../protocol/env.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
+import type { Socket } from '../../protocol/platform/env.js';
+import { accept, type Connection, dial } from '../../protocol/wire/connection.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
 

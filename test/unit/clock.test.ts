@@ -3,7 +3,7 @@
  * is sufficient alone.
  */
 import { expect } from 'chai';
-import { createMachineClock, createSuspendAwareClock } from '../../protocol/clock.js';
+import { createMachineClock, createSuspendAwareClock } from '../../protocol/platform/clock.js';
 
 /** Simulates the clocks of a Linux machine that can be suspended. */
 class FakeMachine {

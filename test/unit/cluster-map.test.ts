@@ -13,7 +13,7 @@ import {
   createShardMachine,
 } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { mapEntries, mapSteps } from './map-entries.js';
 import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from './map-words.js';
 import { TestReplica } from './replica.js';

@@ -1,9 +1,9 @@
 /** Tests how nodes join and leave the cluster map, and that a node ID stays bound to its incarnation permanently. */
 import { expect } from 'chai';
 import { encodeRemovalEntry } from '../../node/services/entry.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from './map-words.js';
 
 describe('cluster membership', () => {

@@ -5,7 +5,7 @@ import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import msgpack from 'msgpack-lite';
-import { checkEncodable, decode, encode, encodeBorrowed } from '../../protocol/codec.js';
+import { checkEncodable, decode, encode, encodeBorrowed } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { arbitraryValue } from './values.js';

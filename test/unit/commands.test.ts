@@ -4,11 +4,11 @@
 import { expect } from 'chai';
 import type { Replica } from '../../node/replicas/replica.js';
 import { CommandHandler } from '../../node/requests/commands.js';
-import { encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import type { ErrorCode } from '../../protocol/errors.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { TAKE_MODE } from '../../protocol/services/cache.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope, encodeArgument, responseOf } from './replica.js';
 

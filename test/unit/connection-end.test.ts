@@ -1,9 +1,9 @@
 /** Tests closing a connection: each side is notified once, with the reason, whichever side closes and whenever. */
 import { expect } from 'chai';
-import { accept, dial } from '../../protocol/connection.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES } from '../../protocol/messages.js';
+import { accept, dial } from '../../protocol/wire/connection.js';
+import { MESSAGES } from '../../protocol/wire/messages.js';
 import { answer, ConnectionFixture, keepalive, RecordingHandlers, vote } from './connection-ends.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 

@@ -1,12 +1,18 @@
 /** Fixture for connection tests: a listener, handlers that record events, and raw clients that can send any bytes. */
-import { encode } from '../../protocol/codec.js';
-import { accept, type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../protocol/connection.js';
-import type { Env, Socket } from '../../protocol/env.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Message, type MessageOf, messageToArray } from '../../protocol/messages.js';
-import { decodeMessage } from '../../protocol/wire.js';
+import type { Env, Socket } from '../../protocol/platform/env.js';
+import {
+  accept,
+  type CloseReason,
+  type Connection,
+  type ConnectionHandlers,
+  dial,
+} from '../../protocol/wire/connection.js';
+import { FrameDecoder, FrameWriter } from '../../protocol/wire/frame.js';
+import { decodeMessage } from '../../protocol/wire/message-codec.js';
+import { type Message, type MessageOf, messageToArray } from '../../protocol/wire/messages.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
 

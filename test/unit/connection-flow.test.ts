@@ -1,9 +1,9 @@
 /** Tests a connection's output: one socket write per loop iteration, and backpressure that cannot deadlock. */
 import { expect } from 'chai';
-import { dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Message } from '../../protocol/messages.js';
+import { dial } from '../../protocol/wire/connection.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { answer, ConnectionFixture, keepalive, RecordingHandlers, vote } from './connection-ends.js';
 import { ADDRESS, hello } from './greetings.js';
 

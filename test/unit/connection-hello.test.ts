@@ -1,9 +1,9 @@
 /** Tests the connection handshake: the hello must come first, once, in time and with a supported protocol version. */
 import { expect } from 'chai';
-import { dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type Message, messageToArray } from '../../protocol/messages.js';
+import { dial } from '../../protocol/wire/connection.js';
+import { MESSAGES, type Message, messageToArray } from '../../protocol/wire/messages.js';
 import { ConnectionFixture, keepalive, RecordingHandlers } from './connection-ends.js';
 import { hello, welcome } from './greetings.js';
 

@@ -1,9 +1,9 @@
 /** Tests that messages, rejections and closes work over real TCP sockets as they do on the simulated network. */
 import { expect } from 'chai';
-import { accept, dial } from '../../protocol/connection.js';
-import type { Listener } from '../../protocol/env.js';
-import { realEnv } from '../../protocol/tcp.js';
-import { decodeMessage } from '../../protocol/wire.js';
+import type { Listener } from '../../protocol/platform/env.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
+import { accept, dial } from '../../protocol/wire/connection.js';
+import { decodeMessage } from '../../protocol/wire/message-codec.js';
 import { keepalive, RecordingHandlers } from './connection-ends.js';
 import { hello, welcome } from './greetings.js';
 

@@ -1,9 +1,9 @@
 /** Tests which messages each role can send on a connection, and that arbitrary input closes it gracefully. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encode } from '../../protocol/codec.js';
-import { FrameWriter } from '../../protocol/frame.js';
-import { MESSAGES, messageToArray } from '../../protocol/messages.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { FrameWriter } from '../../protocol/wire/frame.js';
+import { MESSAGES, messageToArray } from '../../protocol/wire/messages.js';
 import { answer, ConnectionFixture, keepalive, RecordingHandlers, vote } from './connection-ends.js';
 import { hello } from './greetings.js';
 import { anyMessage } from './values.js';

@@ -4,8 +4,8 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { HashIndex } from '../../node/services/queues/hash-index.js';
-import { encode } from '../../protocol/codec.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { ANN, createQueueShard, PRODUCER } from './work-shard.js';
 
 const WINDOW = 300_000;

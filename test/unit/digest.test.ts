@@ -8,7 +8,7 @@ import { rejection } from '../../node/services/machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { forEachPackedRow } from '../../node/world/packed-rows.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { encodedValue, TestReplica } from './replica.js';
 

@@ -17,7 +17,7 @@ import { createSegment, type Segment } from '../../node/storage/segment.js';
 import { DirectFile } from '../../node/world/direct-file.js';
 import { realFileSystem } from '../../node/world/real-files.js';
 import type { Callback, File } from '../../node/world/world.js';
-import { realEnv } from '../../protocol/tcp.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
 import { toPromise } from './files-compliance.js';
 
 const SECTOR = Buffer.alloc(512, 'a');

@@ -4,7 +4,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { createDirectory } from '../../protocol/durable-folder.js';
+import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { LocalNodeRegistry } from '../../tui/cluster/known-nodes.js';
 
 describe('durable directory entries', () => {

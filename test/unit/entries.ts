@@ -10,7 +10,7 @@ import {
   encodeTickEntry,
   encodeTimestampEntry,
 } from '../../node/services/entry.js';
-import type { OPERATIONS } from '../../protocol/operations.js';
+import type { OPERATIONS } from '../../protocol/schema/operations.js';
 import { anyValue, commandEnvelope, encodedValue } from './replica.js';
 
 const session = fc.constantFrom(1, 2, 3, 4, 5);

@@ -1,6 +1,6 @@
 /** The conformance suite for `Env`, which the real implementation and each simulated implementation must pass. */
 import { expect } from 'chai';
-import type { Env, Listener, Socket, SocketHandlers } from '../../protocol/env.js';
+import type { Env, Listener, Socket, SocketHandlers } from '../../protocol/platform/env.js';
 
 /** An `Env` implementation with the hooks that the conformance suite needs. */
 export interface EnvUnderTest {

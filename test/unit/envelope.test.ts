@@ -2,16 +2,16 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import msgpack from 'msgpack-lite';
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { FieldError, tuple, u32 } from '../../protocol/encoding/fields.js';
+import { LIMITS } from '../../protocol/limits.js';
 import {
   decodeEnvelope,
   ENVELOPE_FIELDS,
   ENVELOPE_VERSION,
   type Envelope,
   encodeEnvelope,
-} from '../../protocol/envelope.js';
-import { FieldError, tuple, u32 } from '../../protocol/fields.js';
-import { LIMITS } from '../../protocol/limits.js';
+} from '../../protocol/wire/envelope.js';
 import { arbitraryBytes, arbitraryInteger, arbitraryText } from './values.js';
 
 const u53 = arbitraryInteger(Number.MAX_SAFE_INTEGER);

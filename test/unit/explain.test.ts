@@ -16,9 +16,9 @@ import {
   encodeTimestampEntry,
 } from '../../node/services/entry.js';
 import { explainEntry } from '../../node/services/explain.js';
-import { encode } from '../../protocol/codec.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { anyEntry } from './entries.js';
 import { testMember } from './map-words.js';
 import { commandEnvelope, encodedValue } from './replica.js';

@@ -1,10 +1,10 @@
 /**
  * A fake cluster that speaks the wire protocol. Tests control elections, and all nodes share each Raft group's state.
  */
-import { encode } from '../../protocol/codec.js';
-import type { Connection } from '../../protocol/connection.js';
-import type { Envelope } from '../../protocol/envelope.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import type { Connection } from '../../protocol/wire/connection.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
 import { FakeGroup, type FakeOutcome } from './fake-group.js';
 import { FakeNode } from './fake-node.js';
 import type { FakeEnv } from './fake-world.js';

@@ -1,11 +1,11 @@
 /** A fake file service: file versions as the state machine stores them, and the chunks on each node's disk. */
 import { createHash } from 'node:crypto';
-import { decode, encode } from '../../protocol/codec.js';
-import type { Connection } from '../../protocol/connection.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ErrorCode } from '../../protocol/errors.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import { type ArgumentOf, findOperation } from '../../protocol/operations.js';
-import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
+import { type ArgumentOf, findOperation } from '../../protocol/schema/operations.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../protocol/schema/services/files.js';
+import type { Connection } from '../../protocol/wire/connection.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { FakeCluster } from './fake-cluster.js';
 import type { FakeOutcome } from './fake-group.js';
 import type { FakeNode } from './fake-node.js';

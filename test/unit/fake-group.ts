@@ -1,8 +1,8 @@
 /** The replicated state of one Raft group in a fake cluster: lanes, sessions, fencing tokens, locks and queues. */
-import { decode, encode } from '../../protocol/codec.js';
-import type { Envelope } from '../../protocol/envelope.js';
-import { parseFence } from '../../protocol/fence.js';
-import { DEFAULT_QUEUE, findOperation, OPERATIONS } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { parseFence } from '../../protocol/schema/fence.js';
+import { DEFAULT_QUEUE, findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
 import { FakeLockService } from './fake-lock-service.js';
 import { FakeWorkQueues } from './fake-work.js';
 

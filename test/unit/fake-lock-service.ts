@@ -1,6 +1,6 @@
 /** The locks and semaphores of a fake cluster, with just enough behaviour to test the client library. */
-import { decode, encode } from '../../protocol/codec.js';
-import { LOCK_EVENT_KINDS, LOCK_MODES } from '../../protocol/services/locks.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { LOCK_EVENT_KINDS, LOCK_MODES } from '../../protocol/schema/services/locks.js';
 import type { FakeOutcome } from './fake-group.js';
 
 interface FakeHold {

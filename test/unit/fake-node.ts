@@ -1,11 +1,11 @@
 /** One node of the fake cluster: its responses to clients, and the faults that tests can inject into it. */
 
-import { encode } from '../../protocol/codec.js';
-import { Connection } from '../../protocol/connection.js';
-import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { Connection } from '../../protocol/wire/connection.js';
+import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
+import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import type { FakeCluster, LeaderView } from './fake-cluster.js';
 import type { FakeGroup, FakeOutcome } from './fake-group.js';
 

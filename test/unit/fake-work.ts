@@ -1,6 +1,6 @@
 /** The work queues of one Raft group in a fake cluster. Each message has one state, and timeouts use simulated time. */
-import { decode, encode } from '../../protocol/codec.js';
-import type { MessageState } from '../../protocol/services/queues.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import type { MessageState } from '../../protocol/schema/services/queues.js';
 
 /** The encoded result or error of a completed queue command. */
 export type WorkOutcome = { readonly ok: boolean; readonly result: Buffer };

@@ -1,6 +1,6 @@
 /** An environment for client library tests, with simulated time and network, and hosts that can be paused or killed. */
-import { createRenewer, type KeepaliveThread } from '../../protocol/client/session/deputy/deputy.js';
-import type { Env, Network, Random, Scheduler } from '../../protocol/env.js';
+import { createRenewer, type KeepaliveThread } from '../../protocol/client/keepalive/renewer.js';
+import type { Env, Network, Random, Scheduler } from '../../protocol/platform/env.js';
 import { SimulatedNetwork } from '../simulation/network.js';
 import { type SimulatedProcess, SimulatedTime, seededRandom } from '../simulation/time.js';
 

@@ -1,7 +1,7 @@
 /** Tests that `health` reports only lasting problems, and that `doctor` gives no harmful advice. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import type { GroupState, LinkFailure, NodeState } from '../../protocol/node-state.js';
+import type { GroupState, LinkFailure, NodeState } from '../../protocol/schema/node-state.js';
 import { diagnoseCluster } from '../../tui/doctor/findings.js';
 import { unreachableFinding, withOwnProcess } from '../../tui/doctor/own-process.js';
 import { readOwnNode } from '../../tui/own-node.js';

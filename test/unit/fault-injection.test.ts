@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { createFaultyEnvironment, FAULT_COMMANDS, type FaultInjection } from '../../node/faults/injection.js';
 import { AdminHandler } from '../../node/requests/admin.js';
 import { createRealEnvironment } from '../../node/world-real.js';
-import type { Fault } from '../../protocol/node-state.js';
+import type { Fault } from '../../protocol/schema/node-state.js';
 import { until } from '../integration/until.js';
 import { RecordingClient } from './groups-world.js';
 

@@ -1,7 +1,7 @@
 /** Tests injected faults on a node's peer links: dropped and delayed messages, and that message order is preserved. */
 import { expect } from 'chai';
 import { DELAYED_MESSAGES_MAX, LinkFaultInjector } from '../../node/network/faulty-links.js';
-import type { Message } from '../../protocol/messages.js';
+import type { Message } from '../../protocol/wire/messages.js';
 import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 
 const HEARTBEAT: Message = { kind: 'heartbeat', round: 1, groups: [] } as unknown as Message;

@@ -1,6 +1,6 @@
 /** Tests the TUI's event log, which has one line per cause and updates that line as the consequences occur. */
 import { expect } from 'chai';
-import type { GroupState, LockClient } from '../../protocol/node-state.js';
+import type { GroupState, LockClient } from '../../protocol/schema/node-state.js';
 import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { HeadlessScreen, healthyScreen } from './watched-screen.js';
 

@@ -7,8 +7,8 @@ import {
   createCoordinationMachine,
   createShardMachine,
 } from '../../node/services/machines.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
-import { LOCK_MODES } from '../../protocol/services/locks.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
+import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
 import { openEntry } from './entries.js';
 import { responseOf, TestReplica } from './replica.js';
 

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeFencesEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { decode } from '../../protocol/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { encodedValue, TestReplica } from './replica.js';
 
 /**

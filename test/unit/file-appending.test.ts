@@ -6,8 +6,8 @@ import { CHUNK_BYTES } from '../../node/files/chunks.js';
 import { IncrementalHashes } from '../../node/files/growing.js';
 import type { ChunkData } from '../../node/files/pack.js';
 import { hashToString, type VersionRow } from '../../node/services/files/rows.js';
-import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
-import { HASH_BYTES } from '../../protocol/services/files.js';
+import { ResumableSha256 } from '../../protocol/client/files/resumable-sha256.js';
+import { HASH_BYTES } from '../../protocol/schema/services/files.js';
 import { pseudoRandomBytes, sha256, splitIntoChunks } from '../simulation/file-client.js';
 
 /** An in-memory chunk store that represents the chunks on all nodes. */

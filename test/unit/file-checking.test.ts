@@ -4,7 +4,7 @@ import { describe, it } from 'mocha';
 import { Scrubber } from '../../node/files/checking.js';
 import { FileAdmin, type ScrubProgress } from '../../node/files/words.js';
 import type { FileService } from '../../node/services/files/files.js';
-import { TimerHeap } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { VirtualTime } from './virtual-time.js';
 
 /**

@@ -4,7 +4,7 @@ import { describe, it } from 'mocha';
 import { GarbageCollector } from '../../node/files/collecting.js';
 import { MaintenanceScheduler } from '../../node/files/rounds.js';
 import { GracePeriods } from '../../node/files/touched.js';
-import { TimerHeap } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { VirtualTime } from './virtual-time.js';
 
 const KEEP_MS = 3000;

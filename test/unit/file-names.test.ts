@@ -5,8 +5,8 @@ import { encodeBootstrapEntry, encodeCommandEntry, encodeTimestampEntry } from '
 import { FILE_LIMITS } from '../../node/services/files/files.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { fileMajority } from '../../protocol/replication.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { fileMajority } from '../../protocol/schema/primitives/replication.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { openEntry } from './entries.js';
 import { FileGroup, hashOfText } from './file-words.js';
 import { INITIAL_MEMBERS, testMember } from './map-words.js';

@@ -1,7 +1,7 @@
 /** Tests which file paths are valid. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { findPathProblem } from '../../protocol/file-path.js';
+import { findPathProblem } from '../../protocol/schema/file-path.js';
 
 describe('file path validation', () => {
   for (const path of ['a', 'docs/notes.txt', '...', 'a b/ü.txt', '東京/🗼', '.hidden', 'a'.repeat(1024)])

@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { VersionSync } from '../../node/files/upkeep.js';
-import { TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { TimerHeap } from '../../protocol/platform/timer-heap.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { VirtualTime } from './virtual-time.js';
 
 const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;

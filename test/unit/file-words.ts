@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { FileService } from '../../node/services/files/files.js';
 import type { MachineLimits } from '../../node/services/machines.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { ClusterMapFixture, INITIAL_MEMBERS } from './map-words.js';
 
 export interface TestPutOptions {

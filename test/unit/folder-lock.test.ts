@@ -5,9 +5,9 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, symlin
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { isDirectoryLocked, lockDirectory } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked, lockDirectory } from '../../protocol/platform/directory-lock.js';
 
-const LOCK_MODULE_URL = new URL('../../protocol/folder-lock.js', import.meta.url).href;
+const LOCK_MODULE_URL = new URL('../../protocol/platform/directory-lock.js', import.meta.url).href;
 
 /**
  * A script that tries to lock the directory in its first argument, prints the result, and runs until it is killed. Its

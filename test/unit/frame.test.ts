@@ -5,8 +5,8 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { ConcordError } from '../../protocol/errors.js';
-import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { FrameDecoder, FrameWriter } from '../../protocol/wire/frame.js';
 
 const header = (length: number): Buffer => {
   const bytes = Buffer.alloc(4);

@@ -1,7 +1,7 @@
 /** Tests parsing of the CLI's lock commands: multiple locks, modes, fences and semaphore permits. */
 import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
-import { LOCK_SERVICE } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
 import { complete, parseCommand, usageForLine } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 

@@ -1,6 +1,6 @@
 /** Valid hello and welcome messages for connection tests, with optional overrides. */
 import { LIMITS } from '../../protocol/limits.js';
-import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
+import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 
 /** The address on which the test node listens. */
 export const ADDRESS = 'n1:7101';

@@ -15,7 +15,7 @@ import { LANE_LIMITS } from '../../node/services/lanes.js';
 import { PENDING, type Service } from '../../node/services/machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 import { commandEnvelope, encodedValue, responseOf, TestReplica } from './replica.js';
 import { loadRows, rowsOf } from './strict-tables.js';
 

@@ -12,9 +12,9 @@ import { type CommandWaiter, type Replica, toProposal } from '../../node/replica
 import { ReadHandler } from '../../node/requests/reads.js';
 import { encodeCommandEntry } from '../../node/services/entry.js';
 import type { RecoveredGroups } from '../../node/storage/log.js';
-import { decode } from '../../protocol/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import { seededRandom } from '../simulation/time.js';
 import { commandEnvelope } from './replica.js';
 

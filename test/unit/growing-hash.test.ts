@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { describe, it } from 'mocha';
-import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
+import { ResumableSha256 } from '../../protocol/client/files/resumable-sha256.js';
 
 const BLOCK_BYTES = 64;
 

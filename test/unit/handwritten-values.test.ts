@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { readBytes, readInteger, writeInteger, writeMessage } from '../../node/services/values.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { anyValue } from './replica.js';
 
 describe('fast-path value encoding', () => {

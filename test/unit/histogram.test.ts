@@ -1,7 +1,7 @@
 /** Tests a node's histograms: approximate quantiles, and exact counts, sums and buckets. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
 
 /** Integers of every magnitude. */
 const values = fc.array(

@@ -3,12 +3,18 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { decode } from '../../protocol/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Message, messageFromArray } from '../../protocol/messages.js';
-import { addMessage, decodeFast, decodeInPlace, decodeMessage, encodeMessage } from '../../protocol/wire.js';
+import { FrameDecoder, FrameWriter } from '../../protocol/wire/frame.js';
+import {
+  addMessage,
+  decodeFast,
+  decodeInPlace,
+  decodeMessage,
+  encodeMessage,
+} from '../../protocol/wire/message-codec.js';
+import { type Message, messageFromArray } from '../../protocol/wire/messages.js';
 import { arbitraryMessage } from './values.js';
 
 const BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));

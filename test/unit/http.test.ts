@@ -6,8 +6,8 @@ import { formatPrometheus } from '../../node/observe/exposition.js';
 import { type MonitoredNode, serveHttp } from '../../node/observe/http.js';
 import { MetricsRegistry } from '../../node/observe/metrics.js';
 import { describeLag } from '../../node/observe/state.js';
-import { DurationHistogram } from '../../protocol/histogram.js';
-import { METRICS } from '../../protocol/metrics.js';
+import { METRICS } from '../../protocol/schema/metrics.js';
+import { DurationHistogram } from '../../protocol/util/histogram.js';
 
 describe('Prometheus text format', () => {
   let metrics: MetricsRegistry;

@@ -7,8 +7,8 @@ import { isContainable } from '../../node/replicas/stop.js';
 import { BadRow } from '../../node/services/tables.js';
 import { StorageError } from '../../node/storage/errors.js';
 import type { SkippedEntry } from '../../node/storage/identity.js';
-import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
-import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
+import type { GroupState, ReplicaStop } from '../../protocol/schema/node-state.js';
+import { SKIPPED_ENTRIES_MAX } from '../../protocol/wire/messages.js';
 import { integrityProblems } from '../../tui/session/integrity.js';
 
 describe('replica comparison result', () => {

@@ -7,7 +7,7 @@ import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { QueueService } from '../../node/services/queues/queues.js';
 import { RULES_V4 } from '../../node/services/rules.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from './replica.js';
 import { loadRows, rowsOf } from './strict-tables.js';
 import { ANN, createQueueShard, PRODUCER } from './work-shard.js';

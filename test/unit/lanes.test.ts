@@ -9,9 +9,9 @@ import { type Outcome, PENDING, rejection, result } from '../../node/services/ma
 import { ResponseCache } from '../../node/services/replies.js';
 import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { FieldError } from '../../protocol/encoding/fields.js';
 import { CODES } from '../../protocol/errors.js';
-import { FieldError } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { encodedValue, responseOf } from './replica.js';
 import { loadRows, rowsOf } from './strict-tables.js';

@@ -1,5 +1,5 @@
 /** A minimal fake shard that grants cache lines. It models the effect of log entries on each key's row. */
-import type { LineGrant, TakeMode } from '../../protocol/client/cache/actions.js';
+import type { LineGrant, TakeMode } from '../../protocol/coherence/actions.js';
 
 /** A versioned value that a cache sends to the shard or receives from it. */
 export interface VersionedValue {

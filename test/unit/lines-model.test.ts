@@ -7,8 +7,8 @@ import { encodeSweepEntry, encodeTimestampEntry } from '../../node/services/entr
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { TAKE_MODE } from '../../protocol/services/cache.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { CacheLineModel, type LineRequest } from './line-model.js';
 import { responseOf, TestReplica } from './replica.js';
 import { rebuildingTable } from './restless-table.js';

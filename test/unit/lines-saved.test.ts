@@ -4,8 +4,8 @@
  */
 import { expect } from 'chai';
 import { createShardMachine } from '../../node/services/machines.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { TestReplica } from './replica.js';
 
 const [OWNER, BACKUP, OTHER] = [1, 2, 3];

@@ -5,9 +5,9 @@ import { CACHE_LINE_LIMITS } from '../../node/services/cache/lines.js';
 import { encodeSweepEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { decode, encode } from '../../protocol/codec.js';
-import type { ArgumentOf } from '../../protocol/operations.js';
-import { CACHE_SERVICE, HOLD_STATE, LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/services/cache.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../protocol/schema/operations.js';
+import { CACHE_SERVICE, HOLD_STATE, LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { responseOf, TestReplica } from './replica.js';
 import { loadRows, rowsOf } from './strict-tables.js';
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LinkFailures } from '../../node/network/link-failures.js';
-import type { Scheduler } from '../../protocol/env.js';
-import type { LinkFailure } from '../../protocol/node-state.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
+import type { LinkFailure } from '../../protocol/schema/node-state.js';
 
 describe('logging of peer link failures', () => {
   /** Records failures at the given times, and returns the causes that were logged. */

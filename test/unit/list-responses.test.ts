@@ -5,13 +5,13 @@ import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../node/services/entry.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../node/services/paging.js';
-import { listMembers, listUsers } from '../../protocol/client/listings.js';
-import { fetchStacks } from '../../protocol/client/queues/upkeep.js';
+import { listMembers, listUsers } from '../../protocol/client/admin/listings.js';
+import { fetchStacks } from '../../protocol/client/queues/queue-admin.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { Field } from '../../protocol/encoding/fields.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import type { Field } from '../../protocol/fields.js';
-import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../protocol/operations.js';
+import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../protocol/schema/operations.js';
 import { TestReplica } from './replica.js';
 
 const LONG_NAME = '€'.repeat(250);

@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check';
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { openEntry } from './entries.js';
 import { commandEnvelope } from './replica.js';
 

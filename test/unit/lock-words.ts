@@ -13,8 +13,8 @@ import {
 } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import type { ErrorDetails } from '../../protocol/errors.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
-import { LOCK_MODES, type LockMode, lockModeName } from '../../protocol/services/locks.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
+import { LOCK_MODES, type LockMode, lockModeName } from '../../protocol/schema/services/locks.js';
 import { commandEnvelope, responseOf, TestReplica } from './replica.js';
 
 /** A lock to request: 'k' for exclusive mode, or 'k:s' with an explicit mode. */

@@ -4,7 +4,7 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { LockMode } from '../../protocol/services/locks.js';
+import type { LockMode } from '../../protocol/schema/services/locks.js';
 import { type CommandHandle, createThreeSessions, LockGroup, type LockSession } from './lock-words.js';
 
 /** The reason why one owner in a cycle waits for the next owner. */

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { LANE_LIMITS } from '../../node/services/lanes.js';
 import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
-import { LOCK_EVENT_KINDS } from '../../protocol/services/locks.js';
+import { LOCK_EVENT_KINDS } from '../../protocol/schema/services/locks.js';
 import { createThreeSessions, LockGroup } from './lock-words.js';
 
 describe('lock lifecycle', () => {

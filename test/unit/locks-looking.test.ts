@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ContentionTracker, REPORTED_LOCKS_MAX } from '../../node/services/locks/contention.js';
 import { EXCLUSIVE, SHARED } from '../../node/services/locks/modes.js';
-import { LOCK_SERVICE } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
 import { createThreeSessions } from './lock-words.js';
 
 const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;

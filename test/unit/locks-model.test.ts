@@ -3,7 +3,7 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { LOCK_EVENT_KINDS } from '../../protocol/services/locks.js';
+import { LOCK_EVENT_KINDS } from '../../protocol/schema/services/locks.js';
 import { LockModel } from './lock-model.js';
 import { type CommandHandle, LockGroup, type LockSession, modeLetter } from './lock-words.js';
 

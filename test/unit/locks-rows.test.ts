@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { BadRow, Tables } from '../../node/services/tables.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { createThreeSessions } from './lock-words.js';
 import { unpackRows } from './strict-tables.js';
 

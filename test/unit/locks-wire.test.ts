@@ -11,7 +11,7 @@ import {
   encodeIntegers,
 } from '../../node/services/locks/wire.js';
 import { readArgument } from '../../node/services/values.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { arbitraryBody, arbitraryInteger, arbitraryText, mostlyU32 } from './values.js';
 

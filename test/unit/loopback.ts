@@ -2,7 +2,7 @@
  * One process on a simulated network without latency, for tests of code that uses connections. Events run only when the
  * test advances time.
  */
-import type { Env, Network, Random, Scheduler } from '../../protocol/env.js';
+import type { Env, Network, Random, Scheduler } from '../../protocol/platform/env.js';
 import { SimulatedNetwork } from '../simulation/network.js';
 import { SimulatedTime, seededRandom } from '../simulation/time.js';
 

@@ -2,10 +2,10 @@
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { Outcome as Applied } from '../../node/services/machine.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
-import { decode, encode } from '../../protocol/codec.js';
-import type { Scheduler } from '../../protocol/env.js';
-import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { FakeGroup, type FakeOutcome } from './fake-group.js';
 
 /** A coordination group whose cluster time is the time of the given scheduler. */

@@ -10,7 +10,7 @@ import {
   encodeSettledEntry,
 } from '../../node/services/entry.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { openEntry } from './entries.js';
 import { testMember } from './map-words.js';
 import { commandEnvelope } from './replica.js';

@@ -3,14 +3,20 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { clipText, FieldError } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { clipText, FieldError } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type Message, type MessageName, messageFromArray, messageToArray } from '../../protocol/messages.js';
-import { OPERATIONS } from '../../protocol/operations.js';
-import { mergeDeclarations, SERVICES } from '../../protocol/services/services.js';
-import { decodeMessage, encodeMessage } from '../../protocol/wire.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { mergeDeclarations, SERVICES } from '../../protocol/schema/services/services.js';
+import { decodeMessage, encodeMessage } from '../../protocol/wire/message-codec.js';
+import {
+  MESSAGES,
+  type Message,
+  type MessageName,
+  messageFromArray,
+  messageToArray,
+} from '../../protocol/wire/messages.js';
 import { anyMessage, arbitraryMessage, arbitraryValue } from './values.js';
 
 const KINDS = Object.keys(MESSAGES) as MessageName[];

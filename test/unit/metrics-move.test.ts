@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { hashToString } from '../../node/services/files/rows.js';
-import { encode } from '../../protocol/codec.js';
-import { METRIC_PREFIX, METRICS, type MetricName } from '../../protocol/metrics.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { METRIC_PREFIX, METRICS, type MetricName } from '../../protocol/schema/metrics.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { FileClient, sha256 } from '../simulation/file-client.js';
 import type { SimulationOptions } from '../simulation/nodes.js';
 import { SoftwareFaults } from '../simulation/software-faults.js';

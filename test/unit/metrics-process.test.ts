@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { MetricsRegistry } from '../../node/observe/metrics.js';
 import { addProcessMetrics } from '../../node/observe/node-metrics.js';
 import { createProcessProbe } from '../../node/world/process.js';
-import { METRIC_PREFIX } from '../../protocol/metrics.js';
+import { METRIC_PREFIX } from '../../protocol/schema/metrics.js';
 import type { PROCESS_METRICS } from './process-metrics.js';
 
 type ProcessMetric = (typeof PROCESS_METRICS)[number];

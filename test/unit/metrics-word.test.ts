@@ -1,7 +1,7 @@
 /** Tests the `metrics` command: which nodes it queries, its JSON rows and its human-readable table. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { METRIC_PREFIX, type MetricRow } from '../../protocol/metrics.js';
+import { METRIC_PREFIX, type MetricRow } from '../../protocol/schema/metrics.js';
 import { complete, NO_NAMES, parseCommand } from '../../tui/grammar/index.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import { executeLine } from '../../tui/session/execute.js';

@@ -4,9 +4,9 @@ import fc from 'fast-check';
 import { ElectionCounts } from '../../node/counts/leadership.js';
 import { REQUEST_OUTCOMES, RequestCounts } from '../../node/counts/tally.js';
 import { createNameMatcher, MetricsRegistry } from '../../node/observe/metrics.js';
-import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
-import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/metrics.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/schema/metrics.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
 import { failureOf } from './failure.js';
 
 describe('metric definitions', () => {

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { METRICS } from '../../protocol/metrics.js';
+import { METRICS } from '../../protocol/schema/metrics.js';
 import { projectRoot } from '../mutations/source.js';
 
 interface Rule {

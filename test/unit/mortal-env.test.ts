@@ -1,6 +1,6 @@
 /** Tests the environment that simulates a client crash: its connections close, and new connections fail. */
 import { expect } from 'chai';
-import type { SocketHandlers } from '../../protocol/env.js';
+import type { SocketHandlers } from '../../protocol/platform/env.js';
 import { createKillableEnv } from '../../tui/batch/mortal-env.js';
 
 /** Creates an environment that tracks its open sockets. A destroyed socket closes asynchronously. */

@@ -12,7 +12,7 @@ import {
   newCheckpointMetadata,
   RESTORE_JUMP,
 } from '../../node/startup/new-cluster.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from './replica.js';
 
 const INDEX = RESTORE_JUMP + 9;

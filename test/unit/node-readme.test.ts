@@ -1,6 +1,6 @@
 /** Checks that node/docs/metrics.md matches the metric registry. UPDATE=1 regenerates the table. */
 import { expect } from 'chai';
-import { METRIC_PREFIX, METRICS } from '../../protocol/metrics.js';
+import { METRIC_PREFIX, METRICS } from '../../protocol/schema/metrics.js';
 import { readGeneratedPage, replaceSection } from './page.js';
 
 function formatMetricsTable(): string {

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import type { Outcome } from '../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
-import { encode } from '../../protocol/codec.js';
-import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { TestReplica } from './replica.js';
 
 const SESSION = 11;

@@ -10,8 +10,8 @@ import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limit
 import { QueueService } from '../../node/services/queues/queues.js';
 import { RULES_V4, Rules } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
-import { encode } from '../../protocol/codec.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { RowStore } from '../differential/store.js';
 import { TestReplica } from './replica.js';
 

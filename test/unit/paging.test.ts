@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { fillPage, listAllOrReject, PAGE_BYTES_MAX, ResponsePage } from '../../node/services/paging.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 
 function* repeat<T>(row: T): Iterable<T> {

@@ -1,6 +1,6 @@
 /** Tests that listings across shards or nodes report which shards or nodes are unavailable. */
 import { expect } from 'chai';
-import { listKeys } from '../../protocol/client/cache/keys.js';
+import { listKeys } from '../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { exitCodeOf } from '../../tui/plain/exit-code.js';

@@ -1,9 +1,9 @@
 /** Tests line mode: each input line produces one reply, and the exit code reports the worst failure. */
 import { PassThrough, Readable, Writable } from 'node:stream';
 import { expect } from 'chai';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { TextDecodingError } from '../../protocol/text.js';
+import { TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { EXIT, exitCodeOf } from '../../tui/plain/exit-code.js';
 import { splitLines } from '../../tui/plain/lines.js';
 import { OutputWriter } from '../../tui/plain/output.js';

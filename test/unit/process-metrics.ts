@@ -1,5 +1,5 @@
 /** Metrics that only a node running as a real process reports. */
-import type { MetricName } from '../../protocol/metrics.js';
+import type { MetricName } from '../../protocol/schema/metrics.js';
 
 export const PROCESS_METRICS = [
   'start_time_seconds',

@@ -2,16 +2,16 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { decode, encode } from '../../protocol/codec.js';
-import { decodeEnvelope } from '../../protocol/envelope.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { CODES } from '../../protocol/errors.js';
-import { FrameDecoder } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type MessageOf, messageFromArray, messageToArray } from '../../protocol/messages.js';
-import { findOperation, OPERATIONS } from '../../protocol/operations.js';
-import { mergeDeclarations } from '../../protocol/services/services.js';
-import { shardGroupName, shardOf } from '../../protocol/shards.js';
-import { decodeMessage } from '../../protocol/wire.js';
+import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
+import { mergeDeclarations } from '../../protocol/schema/services/services.js';
+import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
+import { decodeEnvelope } from '../../protocol/wire/envelope.js';
+import { FrameDecoder } from '../../protocol/wire/frame.js';
+import { decodeMessage } from '../../protocol/wire/message-codec.js';
+import { MESSAGES, type MessageOf, messageFromArray, messageToArray } from '../../protocol/wire/messages.js';
 import { projectRoot } from '../mutations/source.js';
 import {
   extractExample,

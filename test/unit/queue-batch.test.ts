@@ -1,6 +1,6 @@
 /** Tests `queue.batch`, which enqueues several messages in one command, each with its own outcome. */
 import { expect } from 'chai';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { createQueueShard, PRODUCER } from './work-shard.js';
 
 describe('queue.batch', () => {

@@ -5,7 +5,7 @@ import { formatPrometheus } from '../../node/observe/exposition.js';
 import { MetricsRegistry } from '../../node/observe/metrics.js';
 import { EMPTY_RETENTION_MS, QueueSelection } from '../../node/observe/queue-selection.js';
 import { MessageStore } from '../../node/services/messages/messages.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { makeLeader } from '../simulation/words.js';

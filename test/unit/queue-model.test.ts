@@ -7,7 +7,7 @@ import { OperationDispatcher } from '../../node/services/operations.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { QueueService } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
-import { type ArgumentOf, OPERATIONS } from '../../protocol/operations.js';
+import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js';
 import { encodeArgument, responseOf } from './replica.js';
 
 describe('queues of a shard under random operations', () => {

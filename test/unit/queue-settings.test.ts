@@ -1,16 +1,16 @@
 /** Queue settings in the state machine and in the library: atomic changes, stored rows and earlier releases. */
 import { expect } from 'chai';
+import { validateArgument } from '../../node/engine/validate.js';
 import { keyPrefixOf } from '../../node/services/cut.js';
 import { stringKey } from '../../node/services/keys.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import type { QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
-import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
-import { decode, encode } from '../../protocol/codec.js';
+import { RemoteQueueAdmin } from '../../protocol/client/queues/queue-admin.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { readAccess, writeAccess } from '../../protocol/rights.js';
-import { validateArgument } from '../../protocol/validate.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { readAccess, writeAccess } from '../../protocol/schema/primitives/permissions.js';
 import { ANN, createQueueShard, PRODUCER, servedWaiters } from './work-shard.js';
 
 const HOUR_MS = 3_600_000;

@@ -1,7 +1,7 @@
 /** Tests that a shard serves only its own queues, because clients would never find messages in the wrong shard. */
 import { expect } from 'chai';
 import { checkShard } from '../../node/shards/queue-shards.js';
-import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { encodeArgument } from './replica.js';
 
 describe('shard ownership check for a request', () => {

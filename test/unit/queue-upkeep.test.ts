@@ -1,9 +1,9 @@
 /** Tests the client's queue administration (peek, redrive, purge, pause, settings) against a shard's state machine. */
 import { expect } from 'chai';
-import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
+import { RemoteQueueAdmin } from '../../protocol/client/queues/queue-admin.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Destination } from '../../protocol/groups.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import type { Destination } from '../../protocol/schema/routing.js';
 import { ANN, createQueueShard, PRODUCER } from './work-shard.js';
 
 describe('client: queue administration', () => {

@@ -7,8 +7,8 @@ import { createShardMachine } from '../../node/services/machines.js';
 import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { commandEnvelope, encodedValue, responseOf, TestReplica } from './replica.js';
 import { loadRows, type StoreRows, StrictTables } from './strict-tables.js';
 

@@ -9,7 +9,7 @@ import {
   encodeProduceResults,
 } from '../../node/services/queues/wire.js';
 import { readArgument } from '../../node/services/values.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { arbitraryBody, arbitraryInteger, arbitraryText, mostlyU32 } from './values.js';
 

@@ -4,7 +4,7 @@
 import { expect } from 'chai';
 import { WorkBudget } from '../../node/requests/work-budget.js';
 import type { ErrorCode } from '../../protocol/errors.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { encodeArgument } from './replica.js';
 

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { TestReplica } from './replica.js';
 
 describe('recently active queues', () => {

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { expect } from 'chai';
-import type { GroupState } from '../../protocol/node-state.js';
+import type { GroupState } from '../../protocol/schema/node-state.js';
 import { buildRecording, type Recording } from '../../tui/session/recording.js';
 import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
 import { displayedState, timeAfterStep } from '../../tui/session/shown.js';

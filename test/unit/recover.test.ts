@@ -9,9 +9,9 @@ import { encodeCommandEntry } from '../../node/services/entry.js';
 import { GroupMachine } from '../../node/services/group-machine.js';
 import { SessionService } from '../../node/services/sessions.js';
 import { createRealEnvironment } from '../../node/world-real.js';
-import { encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 
 describe('recover: choice of a surviving replica', () => {
   const replica = (lastTerm: number, lastIndex: number, index = 0) => ({ lastTerm, lastIndex, checkpoint: { index } });

@@ -3,7 +3,7 @@
  */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import type { GroupState, NodeState } from '../../protocol/node-state.js';
+import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
 import { CommandCall } from '../../tui/session/call.js';
 import { awaitRemoval } from '../../tui/words/removal.js';
 import {

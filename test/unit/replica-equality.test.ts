@@ -11,10 +11,10 @@ import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import { HashIndex } from '../../node/services/queues/hash-index.js';
 import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { TestReplica } from '../differential/replica.js';
 
 const BODY = Buffer.from([1]);

@@ -6,9 +6,9 @@ import fc from 'fast-check';
 import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 
 /** Optional envelope fields of a test command. */
 export interface EnvelopeOptions {

@@ -1,8 +1,8 @@
 import type { LookupAddress } from 'node:dns';
 import { expect } from 'chai';
-import { classifySocketError } from '../../protocol/failure-cause.js';
-import { createResolver, type ResolverDependencies } from '../../protocol/resolver.js';
-import { flattenAggregateError } from '../../protocol/tcp.js';
+import { flattenAggregateError } from '../../protocol/platform/real-env.js';
+import { createResolver, type ResolverDependencies } from '../../protocol/platform/resolver.js';
+import { classifySocketError } from '../../protocol/wire/failure-cause.js';
 
 function errorOf(code: string, message = code): NodeJS.ErrnoException {
   return Object.assign(new Error(message), { code });

@@ -16,8 +16,8 @@ import type { ApplyResult, GroupMachine } from '../../node/services/group-machin
 import type { LockService } from '../../node/services/locks/locks.js';
 import type { ResourceUsage } from '../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
-import { encode } from '../../protocol/codec.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { anyEntry, anyTimestampEntry } from './entries.js';
 import { lockEntries, lockSteps } from './lock-entries.js';
 import { mapEntries, mapSteps } from './map-entries.js';

@@ -4,13 +4,13 @@ import { checkLogin, checkPermissions } from '../../node/requests/access.js';
 import { requiredAccessOf } from '../../node/requests/needs.js';
 import { encodeCommandEntry } from '../../node/services/entry.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
-import { encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
-import type { Message } from '../../protocol/messages.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { formatPermissions, NO_PERMISSION, parsePermissions } from '../../protocol/rights.js';
-import { hashSecret } from '../../protocol/secret.js';
-import { packPermissions } from '../../protocol/services/users.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { formatPermissions, NO_PERMISSION, parsePermissions } from '../../protocol/schema/primitives/permissions.js';
+import { packPermissions } from '../../protocol/schema/services/users.js';
+import { hashSecret } from '../../protocol/secrets/secret.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
+import type { Message } from '../../protocol/wire/messages.js';
 
 const SECRET = hashSecret('a secret');
 

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { IndexQueue } from '../../node/replicas/in-order.js';
-import { RequestTable } from '../../protocol/client/links/requests.js';
+import { RequestTable } from '../../protocol/client/links/request-table.js';
 
 describe('pending requests by correlation ID', () => {
   it('returns a request only once for its assigned ID', () => {

@@ -6,9 +6,9 @@ import { CronPlanner } from '../../node/leader/planner.js';
 import { findCronProblem } from '../../node/requests/cron-check.js';
 import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { encode } from '../../protocol/codec.js';
 import { TimeZone, UnknownTimeZoneError } from '../../protocol/cron/time-zone.js';
-import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { ArgumentOf, ResultOf } from '../../protocol/schema/operations.js';
 import { createQueueShard, PRODUCER } from './work-shard.js';
 
 const MINUTE = 60_000;

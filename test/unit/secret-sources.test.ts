@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'chai';
-import { generateSecret } from '../../protocol/secret.js';
-import { type SecretSource, SecretStore } from '../../protocol/secret-store.js';
-import { parseSecrets } from '../../protocol/secret-text.js';
+import { generateSecret } from '../../protocol/secrets/secret.js';
+import { type SecretSource, SecretStore } from '../../protocol/secrets/secret-store.js';
+import { parseSecrets } from '../../protocol/secrets/secret-text.js';
 import { createLoginEnv } from '../../tui/session/login.js';
 
 const CLUSTER = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };

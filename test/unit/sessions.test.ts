@@ -8,8 +8,8 @@ import {
 } from '../../node/services/entry.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { OPERATIONS } from '../../protocol/operations.js';
-import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
 import { commandEnvelope, responseOf, TestReplica } from './replica.js';
 
 const ROWS_MAX = SESSION_SERVICE.limits.session_rows_max.value;

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { formatConfig, resolveConfig } from '../../node/config.js';
-import { formatQuantity, parseQuantity, unitOf } from '../../protocol/quantity.js';
-import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../protocol/settings.js';
+import { formatQuantity, parseQuantity, unitOf } from '../../protocol/config/quantity.js';
+import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../protocol/config/settings.js';
 import { parseConfig } from '../../tui/cluster/config.js';
 
 const BASE_SETTINGS = { id: 'n1', listen: '127.0.0.1:7101', data: '/nowhere/n1', peers: 'n1=127.0.0.1:7101' };

@@ -6,8 +6,14 @@ import { parse } from 'yaml';
 import { CACHE_SETTINGS } from '../../node/cache/node-cache.js';
 import { readConfig } from '../../node/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
-import { formatQuantity, unitOf } from '../../protocol/quantity.js';
-import { ALL_SETTINGS, SETTINGS, type SettingDeclaration, toEnvVarName, toFlagName } from '../../protocol/settings.js';
+import { formatQuantity, unitOf } from '../../protocol/config/quantity.js';
+import {
+  ALL_SETTINGS,
+  SETTINGS,
+  type SettingDeclaration,
+  toEnvVarName,
+  toFlagName,
+} from '../../protocol/config/settings.js';
 import { projectRoot } from '../mutations/source.js';
 import { readGeneratedPage, replaceSection } from './page.js';
 

@@ -12,8 +12,8 @@ import { formatConfigFile } from '../../node/setup/files.js';
 import { withCluster } from '../../node/setup/operator.js';
 import { chooseAddress, validateOptions } from '../../node/setup/plan.js';
 import { renderUnit, type UnitOptions } from '../../node/setup/unit.js';
-import { formatJoinInstructions } from '../../protocol/client/invitation.js';
-import { SETTINGS } from '../../protocol/settings.js';
+import { formatJoinInstructions } from '../../protocol/client/admin/invitation.js';
+import { SETTINGS } from '../../protocol/config/settings.js';
 
 const SYSTEMD_ANALYZE = '/usr/bin/systemd-analyze';
 

@@ -1,6 +1,6 @@
 /** Tests the mapping from names to shards, which must be identical in every client language and every release. */
 import { expect } from 'chai';
-import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/shards.js';
+import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 
 describe('mapping of names to shards', () => {
   it('uses the standard CRC-32 of the name or its hash tag', () => {

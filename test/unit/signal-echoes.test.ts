@@ -1,7 +1,7 @@
 /** Tests that duplicate signals in quick succession count as one interrupt, and that later signals count separately. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
+import { SIGNAL_DEBOUNCE_MS } from '../../protocol/platform/signal-debounce.js';
 import { onInterrupt } from '../../tui/plain/line-mode.js';
 
 describe('interrupt signal handler', () => {

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { ClientRegistry } from '../../node/network/clients.js';
 import { IdleTimeout } from '../../node/network/silence.js';
-import { accept, dial } from '../../protocol/connection.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { accept, dial } from '../../protocol/wire/connection.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
 

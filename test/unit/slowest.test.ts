@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { SLOWEST_MAX, SlowestItems } from '../../node/counts/slowest.js';
 import type { EntryTimes } from '../../node/raft/view.js';
 import { isForegroundOperation, longestWaits } from '../../node/replicas/slow-command.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 
 const MINUTE = 60_000;
 

@@ -5,7 +5,7 @@ import { ROWS_VERSION } from '../../node/services/part.js';
 import { SnapshotReceiver } from '../../node/snapshots/receiver.js';
 import { SnapshotSender } from '../../node/snapshots/sender.js';
 import type { StateStore, StoredRow, StoreTransaction } from '../../node/world/state-store.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 
 const ROW_BYTES = 100_000;
 const ROWS = 5;

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import type { ClientConnection } from '../../node/network/clients.js';
 import { type RequestHandlers, serveRequest } from '../../node/requests/requests.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { MessageOf } from '../../protocol/messages.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 
 describe('a node that has just started', () => {

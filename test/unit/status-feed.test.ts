@@ -4,8 +4,8 @@
 import assert from 'node:assert';
 import { expect } from 'chai';
 import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../node/observe/status.js';
-import type { Message, MessageOf } from '../../protocol/messages.js';
-import type { GroupState, NodeState } from '../../protocol/node-state.js';
+import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
+import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 
 function groupState(change: Partial<GroupState> = {}): GroupState {
   return {

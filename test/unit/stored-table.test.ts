@@ -9,7 +9,7 @@ import { numberKey, stringKey, tupleKey } from '../../node/services/keys.js';
 import { numberRow, type RowCodec } from '../../node/services/stored-table.js';
 import type { Table } from '../../node/services/table.js';
 import { BadRow, Tables } from '../../node/services/tables.js';
-import { u32 } from '../../protocol/fields.js';
+import { u32 } from '../../protocol/encoding/fields.js';
 import { loadRows, StrictTables, unpackRows } from './strict-tables.js';
 
 /** A value that is modified in place. */

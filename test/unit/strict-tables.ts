@@ -15,7 +15,7 @@ import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messa
 import { DEDUP_IDS_TABLE } from '../../node/services/queues/recent-ids.js';
 import { type RowCodec, StoredTable } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 
 /** The contents of a state store, with keys and values in hex. */
 export type StoreRows = ReadonlyMap<string, string>;

@@ -1,9 +1,9 @@
 /** Tests that both the real environment and the simulated loopback environment meet the `Env` contract. */
 import { mock } from 'node:test';
 import { expect } from 'chai';
-import { formatAddress, parseAddress } from '../../protocol/address.js';
-import type { Listener, Socket } from '../../protocol/env.js';
-import { realEnv } from '../../protocol/tcp.js';
+import { formatAddress, parseAddress } from '../../protocol/platform/address.js';
+import type { Listener, Socket } from '../../protocol/platform/env.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
 import { describeEnvCompliance } from './env-compliance.js';
 import { Loopback } from './loopback.js';
 

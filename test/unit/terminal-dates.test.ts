@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { decodePlainBody } from '../../protocol/body-value.js';
-import { formatEncoded as logText } from '../../protocol/services/text.js';
-import { encodeValue } from '../../protocol/user-value.js';
+import { decodePlainBody } from '../../protocol/encoding/body-value.js';
+import { encodeValue } from '../../protocol/encoding/user-value.js';
+import { formatEncoded as logText } from '../../protocol/schema/services/command-format.js';
 import { findDifference } from '../../tui/batch/expectation.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import type { Reply } from '../../tui/session/reply.js';

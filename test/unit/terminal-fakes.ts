@@ -3,8 +3,8 @@
  * requests.
  */
 import { expect } from 'chai';
+import { RemoteQueueAdmin } from '../../protocol/client/queues/queue-admin.js';
 import { listSchedules, setSchedule } from '../../protocol/client/queues/schedules.js';
-import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
 import type {
   CallOptions,
   Cluster,
@@ -19,10 +19,10 @@ import type {
   Trace,
   TraceReport,
 } from '../../protocol/client/types.js';
-import { decode } from '../../protocol/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Destination, routeQueue } from '../../protocol/groups.js';
-import type { GroupState, NodeState } from '../../protocol/node-state.js';
+import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
+import { type Destination, routeQueue } from '../../protocol/schema/routing.js';
 import type { LocalNode, NodeAction, Supervisor } from '../../tui/cluster/types.js';
 import type { CommandContext } from '../../tui/session/call.js';
 import { executeLine } from '../../tui/session/execute.js';

@@ -1,6 +1,6 @@
 /** Tests decoding bytes as text, and the errors for invalid encodings. */
 import { expect } from 'chai';
-import { decodeTextFile, TextDecodingError, Utf8Transcoder } from '../../protocol/text.js';
+import { decodeTextFile, TextDecodingError, Utf8Transcoder } from '../../protocol/util/text-decoding.js';
 
 const utf16le = (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le');
 const utf16be = (text: string) => utf16le(text).swap16();

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeFirstCommandEntry } from '../../node/services/entry.js';
-import { decode } from '../../protocol/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 

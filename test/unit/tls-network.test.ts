@@ -1,8 +1,8 @@
 /** Tests that the TLS network meets the `Env` contract, and distinguishes nodes from other clients. */
 import net from 'node:net';
 import { expect } from 'chai';
-import type { Listener, Network, Socket, SocketHandlers } from '../../protocol/env.js';
-import { realEnv } from '../../protocol/tcp.js';
+import type { Listener, Network, Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
 import { parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';

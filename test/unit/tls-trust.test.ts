@@ -2,10 +2,10 @@
 import tls from 'node:tls';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
-import type { KeepaliveSession } from '../../protocol/client/session/deputy/deputy.js';
-import { programOfThread } from '../../protocol/client/session/deputy/in-thread.js';
-import type { Listener, Network, SocketHandlers } from '../../protocol/env.js';
-import { generateSecret } from '../../protocol/secret.js';
+import type { KeepaliveSession } from '../../protocol/client/keepalive/renewer.js';
+import { programOfThread } from '../../protocol/client/keepalive/thread-program.js';
+import type { Listener, Network, SocketHandlers } from '../../protocol/platform/env.js';
+import { generateSecret } from '../../protocol/secrets/secret.js';
 import { buildTrustOptions } from '../../protocol/tls/chain.js';
 import { extractCertificates, keyIdOf, type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { encodeCommandEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
-import { OPERATIONS } from '../../protocol/operations.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { openEntry } from './entries.js';
 import { commandEnvelope, encodeArgument, responseOf } from './replica.js';
 

@@ -2,8 +2,8 @@
  * Tests assembling a call's critical path from durations, with skewed clocks, redirects, lock waits and cache requests.
  */
 import { expect } from 'chai';
-import { buildPath, type PathSegment, type TracedEntry } from '../../protocol/client/trace/path.js';
-import type { EntryTimings, RequestTimings, TraceHop } from '../../protocol/told.js';
+import { buildPath, type PathSegment, type TracedEntry } from '../../protocol/client/trace/critical-path.js';
+import type { EntryTimings, RequestTimings, TraceHop } from '../../protocol/schema/trace-data.js';
 
 /** Builds a request to the leader n1, with defaults for the fields that are not given. */
 function createHop(overrides: Partial<TraceHop>): TraceHop {

@@ -1,6 +1,6 @@
 /** A TLS network for tests. */
-import type { Network, TrustSettings } from '../../protocol/env.js';
-import { realNetwork } from '../../protocol/tcp.js';
+import type { Network, TrustSettings } from '../../protocol/platform/env.js';
+import { realNetwork } from '../../protocol/platform/real-env.js';
 import { connectTls, createTlsContext } from '../../protocol/tls/network.js';
 
 /** The network of a client without a certificate, which trusts nodes because of their authority. */

@@ -4,7 +4,7 @@
  */
 import { expect } from 'chai';
 import { MainLoop } from '../../node/turn.js';
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { VirtualTime } from './virtual-time.js';
 
 /** A manually stepped event loop. A task that is deferred in one phase runs in the next phase. */

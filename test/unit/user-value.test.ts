@@ -1,11 +1,11 @@
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { decodeBody } from '../../protocol/body-value.js';
-import { encode } from '../../protocol/codec.js';
+import { decodeBody } from '../../protocol/encoding/body-value.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import { encodeValue } from '../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { encodeValue } from '../../protocol/user-value.js';
 
 const roundTrip = (value: unknown) => decodeBody(encodeValue(value));
 

@@ -3,10 +3,10 @@ import { expect } from 'chai';
 import { encodeCommandEntry } from '../../node/services/entry.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { decode, encode } from '../../protocol/codec.js';
-import { encodeEnvelope } from '../../protocol/envelope.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { generateSecret, hashSecret, parseSecret } from '../../protocol/secret.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { generateSecret, hashSecret, parseSecret } from '../../protocol/secrets/secret.js';
+import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 
 const ROOT = Buffer.alloc(16, 7);
 const CLUSTER = { tls_name: 'concord', authorityId: ROOT };

@@ -1,8 +1,8 @@
 /** Generators for property tests of the wire protocol: encodable values, and complete messages of the schema. */
 import fc from 'fast-check';
-import { encode } from '../../protocol/codec.js';
-import type { Field } from '../../protocol/fields.js';
-import { MESSAGES, type Message, type MessageName } from '../../protocol/messages.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { Field } from '../../protocol/encoding/fields.js';
+import { MESSAGES, type Message, type MessageName } from '../../protocol/wire/messages.js';
 
 /** Generates a Buffer that does not share its memory. */
 export const arbitraryBytes = (max: number): fc.Arbitrary<Buffer> =>

@@ -1,5 +1,5 @@
 /** A scheduler for tests whose time advances only when the test advances it. */
-import type { Random, Scheduler } from '../../protocol/env.js';
+import type { Random, Scheduler } from '../../protocol/platform/env.js';
 
 interface ScheduledTask {
   readonly due: number;

@@ -1,5 +1,5 @@
 /** A simulated cluster that checks selected metrics after every event, and records which of them have increased. */
-import type { MetricName, MetricRow } from '../../protocol/metrics.js';
+import type { MetricName, MetricRow } from '../../protocol/schema/metrics.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 
 export class MetricsWatchingCluster extends SimulatedCluster {

@@ -1,15 +1,15 @@
 /**
  * Generates sections of protocol/README.md and protocol/docs/reference.md, preserving their hand-written descriptions.
  */
-import { encode } from '../../protocol/codec.js';
-import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
-import type { Field } from '../../protocol/fields.js';
-import { FrameWriter } from '../../protocol/frame.js';
+import { encode } from '../../protocol/encoding/codec.js';
+import type { Field } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type SenderRole } from '../../protocol/messages.js';
-import type { LimitDeclaration, ServiceDeclaration } from '../../protocol/services/service.js';
-import { mergeDeclarations, SERVICES } from '../../protocol/services/services.js';
-import { hashedPart, hashName, shardOf } from '../../protocol/shards.js';
+import type { LimitDeclaration, ServiceDeclaration } from '../../protocol/schema/services/service.js';
+import { mergeDeclarations, SERVICES } from '../../protocol/schema/services/services.js';
+import { hashedPart, hashName, shardOf } from '../../protocol/schema/shards.js';
+import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
+import { FrameWriter } from '../../protocol/wire/frame.js';
+import { MESSAGES, type SenderRole } from '../../protocol/wire/messages.js';
 
 const SENDER_LABELS: Record<SenderRole, string> = {
   both: 'either side',

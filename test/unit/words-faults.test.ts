@@ -1,7 +1,7 @@
 /** Tests the fault injection commands of the CLI: their requests, their errors, and where active faults are shown. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Fault } from '../../protocol/node-state.js';
+import type { Fault } from '../../protocol/schema/node-state.js';
 import type { Supervisor } from '../../tui/cluster/types.js';
 import { renderText } from '../../tui/plain/render.js';
 import { executeLine } from '../../tui/session/execute.js';

@@ -1,6 +1,6 @@
 /** Tests the queue commands of the CLI: the requests that they send and the results that they return. */
 import { expect } from 'chai';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { renderText } from '../../tui/plain/render.js';
 import { summarizeReply } from '../../tui/session/sentences.js';

@@ -1,6 +1,6 @@
 /** Tests how the `user` command shows a new secret. */
 import { expect } from 'chai';
-import { parseSecret } from '../../protocol/secret.js';
+import { parseSecret } from '../../protocol/secrets/secret.js';
 import { renderText } from '../../tui/plain/render.js';
 import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { responseOf, TestReplica } from './replica.js';
 import { loadRows, StrictTables } from './strict-tables.js';
 import { type ConsumeRequest, type ModelMessage, QUEUES, WorkQueueModel } from './work-queue-model.js';

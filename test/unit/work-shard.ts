@@ -5,8 +5,8 @@ import type { Outcome } from '../../node/services/machine.js';
 import { createShardMachine, ServiceCounts } from '../../node/services/machines.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
-import { decode, encode } from '../../protocol/codec.js';
-import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { responseOf, TestReplica } from './replica.js';
 
 /** Session IDs of one producer and two workers. */

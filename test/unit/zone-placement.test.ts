@@ -18,7 +18,7 @@ import {
   NO_ZONES,
   spreadEvenly,
   type ZoneLookup,
-} from '../../protocol/replication.js';
+} from '../../protocol/schema/primitives/replication.js';
 import { anyLayout, bootstrapLayout, NINE_NODES, nodeLoads, plan, replicaMoves } from './placed.js';
 
 const RUNS = { numRuns: Number(process.env['ZONE_RUNS'] ?? 40) };

@@ -1,7 +1,7 @@
 /** Compiles a parsed batch file: resolves names, reads quantities, validates commands and records every error. */
 import { dirname, resolve } from 'node:path';
-import { isAddress } from '../../protocol/address.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { isAddress } from '../../protocol/platform/address.js';
 import {
   type BarrierStep,
   type Batch,

@@ -1,5 +1,5 @@
 /** The JSON report of a batch: one object per step, always with the same keys, and a final one with the totals. */
-import { redactSecretsDeep } from '../../protocol/secret-text.js';
+import { redactSecretsDeep } from '../../protocol/secrets/secret-text.js';
 import { jsonFields } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
 import type { Batch } from './batch.js';

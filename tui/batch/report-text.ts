@@ -1,6 +1,6 @@
 /** The human-readable report of a batch: one line per step, a diff for each failure, and a summary. */
 
-import { redactSecrets } from '../../protocol/secret-text.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { escapeHidden, formatValue } from '../grammar/write.js';
 import { renderText } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';

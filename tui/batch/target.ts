@@ -2,8 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
+import type { Env } from '../../protocol/platform/env.js';
 import type { Supervisor } from '../cluster/types.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { CommandContext } from '../session/call.js';

@@ -1,7 +1,7 @@
 /** The queues of a benchmark. They hold only its messages, so it can check that no acknowledged message is lost. */
 import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { DEFAULT_QUEUE } from '../../protocol/operations.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/operations.js';
 import { CallPipeline } from './pipeline.js';
 
 const FILL_AND_DRAIN_DEPTH = 256;

@@ -1,14 +1,14 @@
 /** `bench cache`: measures node cache hits, near cache hits, writes and misses. */
 import { connect as openSocket, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseAddress } from '../../protocol/address.js';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { FRAME_HEADER_BYTES, FrameDecoder } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type Message } from '../../protocol/messages.js';
-import { encodeMessage } from '../../protocol/wire.js';
+import { parseAddress } from '../../protocol/platform/address.js';
+import { FRAME_HEADER_BYTES, FrameDecoder } from '../../protocol/wire/frame.js';
+import { encodeMessage } from '../../protocol/wire/message-codec.js';
+import { MESSAGES, type Message } from '../../protocol/wire/messages.js';
 import { ANONYMOUS_HELLO } from '../cluster/port-owner.js';
 import type { BenchStepResult } from './figures.js';
 import { LatencyHistogram } from './histogram.js';

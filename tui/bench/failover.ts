@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Supervisor } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';

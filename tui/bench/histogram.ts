@@ -1,4 +1,4 @@
-import { Histogram as IntegerHistogram } from '../../protocol/histogram.js';
+import { Histogram as IntegerHistogram } from '../../protocol/util/histogram.js';
 
 /** Records and reports latencies of up to 71 minutes in ms: exactly below 128 µs, and within 1.6 % above. */
 export class LatencyHistogram extends IntegerHistogram {

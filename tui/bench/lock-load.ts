@@ -1,7 +1,7 @@
 /** The workload of `bench lock`: each pipeline slot repeatedly acquires and releases its own or a shared lock. */
 import { performance } from 'node:perf_hooks';
 import type { Cluster, NamedLock } from '../../protocol/client/types.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { LatencyHistogram } from './histogram.js';
 import type { Workload } from './workload.js';
 

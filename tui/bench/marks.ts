@@ -3,7 +3,7 @@
  * matter. A node's own metrics arrive slightly late, and are therefore scaled by that node's clock.
  */
 import type { Cluster } from '../../protocol/client/types.js';
-import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/metrics.js';
+import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/schema/metrics.js';
 import { type CpuTime, readMachineCpu_us, readOwnCpu, readProcessCpu, readProcesses, totalCpu_us } from './proc.js';
 
 /** A busy node is slow to return its metrics. A node that exceeds this timeout is left out. */

@@ -2,7 +2,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { FILE_SERVICE } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { parseDuration } from '../grammar/value.js';
 import { addGlobalOptions, type GlobalOptions } from '../options.js';
 import { type LoadParameters, READ_BENCH_QUEUE_LENGTH } from './loads.js';

@@ -1,5 +1,5 @@
 /** Reads the CPU time and memory use of processes on this machine from the kernel. */
-import type { NodeState } from '../../protocol/node-state.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
 import { parseProcStat, readProcFile } from '../proc-text.js';
 
 /** The unit of CPU times in /proc, which is 1/100 s on every Linux system. */

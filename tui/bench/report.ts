@@ -1,5 +1,5 @@
 /** Formats benchmark results as human-readable tables of 80 columns. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { formatSize } from '../spelling.js';
 import { formatTable, type TableRow } from '../words/table.js';
 import { formatComparison } from './compare/text.js';

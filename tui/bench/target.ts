@@ -1,9 +1,9 @@
 /** Opens the cluster for a benchmark: a temporary cluster, or the one that `--connect` names. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { NodeState } from '../../protocol/node-state.js';
-import { shardsPerLeaderMax } from '../../protocol/shards.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { shardsPerLeaderMax } from '../../protocol/schema/shards.js';
 import type { FaultMode, Supervisor } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
 import type { GlobalOptions } from '../options.js';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 import { delay } from '../control-flow.js';
 import type { BenchStepResult } from './figures.js';
 import { LatencyHistogram } from './histogram.js';

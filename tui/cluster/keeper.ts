@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { createDeferred } from '../control-flow.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
 import type { LocalClusterConfig } from './config.js';

@@ -4,8 +4,8 @@
  */
 import { closeSync, fsyncSync, openSync, readdirSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { syncDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { syncDirectory } from '../../protocol/platform/durable-directory.js';
 import { tryOr } from '../control-flow.js';
 import type { NodeAddress } from './types.js';
 

@@ -2,8 +2,8 @@
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { createDirectory, syncDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { createDirectory, syncDirectory } from '../../protocol/platform/durable-directory.js';
 import { tryOr } from '../control-flow.js';
 import { CLUSTER_FILE } from './known-nodes.js';
 import { findLiveLockHolder } from './lock.js';

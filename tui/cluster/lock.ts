@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, readlinkSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { isDirectoryLocked, lockDirectory } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked, lockDirectory } from '../../protocol/platform/directory-lock.js';
 import { isRunningWithArgs } from './processes.js';
 
 const LOCK_NAME = 'cluster';

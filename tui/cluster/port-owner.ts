@@ -2,10 +2,10 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { parseAddress } from '../../protocol/address.js';
-import { dial } from '../../protocol/connection.js';
-import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { realEnv } from '../../protocol/tcp.js';
+import { parseAddress } from '../../protocol/platform/address.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
+import { dial } from '../../protocol/wire/connection.js';
+import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import { tryOr } from '../control-flow.js';
 import { readCommandLine } from './processes.js';
 

@@ -1,7 +1,7 @@
 /** Checks whether ports are free, and finds free ports for temporary clusters and new nodes. */
 import { createServer } from 'node:net';
-import { formatAddress, parseAddress } from '../../protocol/address.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { formatAddress, parseAddress } from '../../protocol/platform/address.js';
 import { describePortOwner, findPortOwner } from './port-owner.js';
 
 /**

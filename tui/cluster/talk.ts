@@ -5,8 +5,8 @@
  */
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
+import { type Field, FieldError, type FieldValue, flag, text, u32 } from '../../protocol/encoding/fields.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
-import { type Field, FieldError, type FieldValue, flag, text, u32 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type LocalNode, NODE_ACTIONS, type NodeAction } from './types.js';
 

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Cluster } from '../../protocol/client/types.js';
-import type { MetricRow } from '../../protocol/metrics.js';
+import type { MetricRow } from '../../protocol/schema/metrics.js';
 import type { LocalNode, Supervisor } from '../cluster/types.js';
 import { reduceScreen } from '../session/reducer.js';
 import { clusterTitle, isLive, sortedNodes } from '../session/selectors.js';

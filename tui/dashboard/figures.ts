@@ -1,5 +1,5 @@
 /** Computes the per-second time series for the dashboard's charts. It performs no I/O. */
-import type { MetricRow } from '../../protocol/metrics.js';
+import type { MetricRow } from '../../protocol/schema/metrics.js';
 import { isLive, sortedNodes } from '../session/selectors.js';
 import type { NodeView, ScreenState } from '../session/state.js';
 

@@ -4,8 +4,8 @@ import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, sta
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { isDirectoryLocked } from '../../protocol/folder-lock.js';
-import { SETTINGS } from '../../protocol/settings.js';
+import { SETTINGS } from '../../protocol/config/settings.js';
+import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
 import { readConfig } from '../cluster/config.js';

@@ -1,5 +1,5 @@
 /** Tab completion for a partially typed command line. */
-import { METRICS } from '../../protocol/metrics.js';
+import { METRICS } from '../../protocol/schema/metrics.js';
 import { blankPrefixCommand, isPrefixCommand } from './ahead.js';
 import { type LexedLine, lex, type Token } from './lex.js';
 import { LOCK_MODE_HELP } from './locks.js';

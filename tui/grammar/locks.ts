@@ -1,7 +1,7 @@
 /** Parses lock names and lock modes on a command line. */
 import type { LockMode } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { LOCK_SERVICE } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
 import type { Token } from './lex.js';
 import { quoteTruncated, usageError } from './usage.js';
 

@@ -1,12 +1,13 @@
 /** Converts tokens to the values of arguments and flags, according to their declared kind. */
-import { isAddress } from '../../protocol/address.js';
-import { type DeliveryReceipt, parseReceipt } from '../../protocol/delivery.js';
-import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
-import { findPathProblem } from '../../protocol/file-path.js';
+
+import { parseQuantity } from '../../protocol/config/quantity.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { parseQuantity } from '../../protocol/quantity.js';
-import { LOCK_SERVICE } from '../../protocol/services/locks.js';
-import { PRIORITY } from '../../protocol/services/queues.js';
+import { isAddress } from '../../protocol/platform/address.js';
+import { FENCE_RULE, type Fence, parseFence } from '../../protocol/schema/fence.js';
+import { findPathProblem } from '../../protocol/schema/file-path.js';
+import { type DeliveryReceipt, parseReceipt } from '../../protocol/schema/receipt.js';
+import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
+import { PRIORITY } from '../../protocol/schema/services/queues.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
 import { readLiteral } from './json.js';
 import type { Token } from './lex.js';

@@ -1,8 +1,8 @@
 /** The declarative description of a CLI command's arguments and flags, and the parsed types derived from it. */
 
 import type { LockMode } from '../../protocol/client/types.js';
-import type { DeliveryReceipt } from '../../protocol/delivery.js';
-import type { Fence } from '../../protocol/fence.js';
+import type { Fence } from '../../protocol/schema/fence.js';
+import type { DeliveryReceipt } from '../../protocol/schema/receipt.js';
 import type { PartitionSides } from './sides.js';
 
 /** Maps each kind of argument or flag value to its parsed TypeScript type. */

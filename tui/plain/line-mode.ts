@@ -1,6 +1,6 @@
 /** Entry points of line mode: connect to the cluster, run commands from standard input or arguments, and disconnect. */
 import type { Readable } from 'node:stream';
-import { debounceSignal } from '../../protocol/signal-echoes.js';
+import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
 import type { FaultMode } from '../cluster/types.js';
 import { onSignals } from '../control-flow.js';
 import { LINE_BYTES_MAX } from '../grammar/limits.js';

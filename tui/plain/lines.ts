@@ -1,6 +1,6 @@
 /** Splits a stream into lines of bounded length. */
 import { pipeline, type Readable, Transform } from 'node:stream';
-import { decodeUtf8Strictly, TextDecodingError, Utf8Transcoder } from '../../protocol/text.js';
+import { decodeUtf8Strictly, TextDecodingError, Utf8Transcoder } from '../../protocol/util/text-decoding.js';
 
 /**
  * Yields each line without its terminator (LF, CRLF or CR), or a `TextDecodingError` if it is not valid text. A line

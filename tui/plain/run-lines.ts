@@ -1,6 +1,6 @@
 /** The line mode loop: runs commands in sequence, prints each reply, and computes one exit code. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { TextDecodingError } from '../../protocol/text.js';
+import type { TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { isBlankLine } from '../grammar/lex.js';
 import { parseCommand } from '../grammar/parse.js';
 import { getCommandDefinition, type ParsedCommand } from '../grammar/words.js';

@@ -1,5 +1,5 @@
 /** Merges the cache reports of all nodes into the state of each key on each node. Pure. */
-import type { CacheLine } from '../../protocol/node-state.js';
+import type { CacheLine } from '../../protocol/schema/node-state.js';
 import { isLive, sortedNodes } from './selectors.js';
 import type { ScreenState } from './state.js';
 

@@ -2,7 +2,7 @@
 import type { Readable } from 'node:stream';
 import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Fence, formatFence } from '../../protocol/fence.js';
+import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import type { Supervisor } from '../cluster/types.js';
 import { WAIT_MS_MAX } from '../grammar/limits.js';
 import { findClosestName } from '../grammar/nearest.js';

@@ -1,8 +1,8 @@
 /** Pure reducers that update the TUI's view of the nodes from observations and the supervisor's process list. */
 
 import type { Observation } from '../../protocol/client/types.js';
-import type { GroupState, NodeStateDelta } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
+import type { GroupState, NodeStateDelta } from '../../protocol/schema/node-state.js';
+import { ownValue } from '../../protocol/util/records.js';
 import type { LocalNode } from '../cluster/types.js';
 import { type NodeView, type ReplicaView, SCREEN_LIMITS } from './state.js';
 

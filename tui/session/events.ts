@@ -1,5 +1,5 @@
 /** Derives the entries of the TUI's event log by comparing two consecutive screen states. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { compareNames, formatList } from '../names.js';
 import { formatDuration, formatSize, pluralize } from '../spelling.js';
 import { describeFaults, describeRepair } from './faults.js';

@@ -1,6 +1,6 @@
 /** Executes command lines for the TUI, line mode and batch files. Every line yields a reply, even on error. */
 import { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
-import { redactSecrets, redactSecretsDeep } from '../../protocol/secret-text.js';
+import { redactSecrets, redactSecretsDeep } from '../../protocol/secrets/secret-text.js';
 import { needsConfirmation } from '../grammar/confirm.js';
 import { formatUsage, help } from '../grammar/help.js';
 import { lex } from '../grammar/lex.js';

@@ -1,5 +1,5 @@
 /** Describes a node's injected faults and its repair of corrupt data, for health, cards, events and warnings. */
-import type { Fault, RepairState } from '../../protocol/node-state.js';
+import type { Fault, RepairState } from '../../protocol/schema/node-state.js';
 
 /** Returns one phrase for each kind of active fault: `partitioned from n2 n3`, `drops 10% of traffic to n2`. */
 export function describeFaults(faults: readonly Fault[]): string[] {

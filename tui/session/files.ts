@@ -1,5 +1,5 @@
 /** Selects the recently written files, and the nodes that have them, as the leader of `c` reports them. Pure. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { compareNames } from '../names.js';
 import { findReportingLeader } from './locks.js';
 import { isLive } from './selectors.js';

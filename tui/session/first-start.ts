@@ -1,8 +1,8 @@
 /** Delays commands until a new cluster has bootstrapped, which needs all nodes up and is slow on slow disks. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/types.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { NodeState } from '../../protocol/node-state.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 
 /** The user is notified if bootstrapping takes longer than this, which is rare on most disks. */
 const SLOW_NOTICE_DELAY_MS = 10_000;

@@ -1,5 +1,5 @@
 /** Summarizes each Raft group from the replica states that the nodes report. Pure. */
-import { allGroupNames as allGroups } from '../../protocol/groups.js';
+import { allGroupNames as allGroups } from '../../protocol/schema/routing.js';
 import { countsTowardQuorum, hasNoLeader, isLive, isPartitioned, shardCount } from './selectors.js';
 import { computeQuorumHealth, type QuorumHealth } from './standing.js';
 import type { NodeView, ReplicaView, ScreenState } from './state.js';

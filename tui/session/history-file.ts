@@ -1,7 +1,7 @@
 /** Persists the command history in a file that only its owner can read. Lines with a secret are not stored. */
 import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { redactSecrets } from '../../protocol/secret-text.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { HistoryFile } from './context.js';
 import { WrappedSecretDetector } from './wrapped-secrets.js';
 

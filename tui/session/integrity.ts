@@ -1,5 +1,5 @@
 /** Describes stopped replicas and replicas that differ, with the remedy for each. Pure. */
-import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
+import type { GroupState, ReplicaStop } from '../../protocol/schema/node-state.js';
 import { formatList } from '../names.js';
 
 export interface HealthProblem {

@@ -1,5 +1,5 @@
 /** Warns before quitting: the last client to quit stops the local nodes, which other clients may be using. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { formatNames } from '../names.js';
 import { pluralize } from '../spelling.js';
 import { isLive } from './selectors.js';

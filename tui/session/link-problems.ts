@@ -2,7 +2,7 @@
  * Diagnoses unresponsive members and broken links between members. An unresponsive node may still be running, so the
  * advice to start or remove a node requires evidence that its process is gone. Pure.
  */
-import type { LinkFailure } from '../../protocol/node-state.js';
+import type { LinkFailure } from '../../protocol/schema/node-state.js';
 import { formatList, formatNames } from '../names.js';
 import type { HealthProblem } from './integrity.js';
 import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus } from './survey.js';

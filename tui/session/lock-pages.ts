@@ -1,8 +1,8 @@
 /** Reads locks from the cluster, page by page, and decodes the results. */
 import type { CallOptions, Cluster, LockMode, Receipt } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/operations.js';
-import { LOCK_SERVICE, lockModeName } from '../../protocol/services/locks.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import { LOCK_SERVICE, lockModeName } from '../../protocol/schema/services/locks.js';
 
 export type LockListRow = ResultOf<'lock.list'>[number];
 type WaitEdgeRow = ResultOf<'lock.waits'>[number];

@@ -1,8 +1,8 @@
 /** Selects the locks, with their holders and waiters, as the leader of `c` reports them. Pure. */
 
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { LockClient, LockState } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
+import type { LockClient, LockState } from '../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { selectGroup } from './groups.js';
 import { isLive } from './selectors.js';
 import type { NodeView, ScreenState } from './state.js';

@@ -1,9 +1,10 @@
 /** Authenticates the CLI to a remote cluster, with a secret or with the certificate of this machine's node. */
-import type { Env, Network } from '../../protocol/env.js';
+
 import { ConcordError } from '../../protocol/errors.js';
-import type { Secret } from '../../protocol/secret.js';
-import { SecretStore } from '../../protocol/secret-store.js';
-import { realEnv } from '../../protocol/tcp.js';
+import type { Env, Network } from '../../protocol/platform/env.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
+import type { Secret } from '../../protocol/secrets/secret.js';
+import { SecretStore } from '../../protocol/secrets/secret-store.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';

@@ -1,5 +1,5 @@
 /** Builds the events for a node's outage and recovery. Each event's text is updated as the outage develops. Pure. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { formatList } from '../names.js';
 import { formatDuration, pluralize } from '../spelling.js';
 import { selectGroups } from './groups.js';

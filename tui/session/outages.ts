@@ -1,5 +1,5 @@
 /** Tracks node outages: the groups that the node led, the failover and its duration, and the recovery. Pure. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { compareNames } from '../names.js';
 import { isIsolated, selectGroup } from './groups.js';
 import { absenceOf } from './selectors.js';

@@ -1,8 +1,8 @@
 /** Selects the queues that the nodes report, and samples their rates. Pure. */
 
-import { routeQueue } from '../../protocol/groups.js';
-import type { QueueState } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
+import type { QueueState } from '../../protocol/schema/node-state.js';
+import { routeQueue } from '../../protocol/schema/routing.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { selectGroup } from './groups.js';
 import { isLive, shardCount, sortedNodes } from './selectors.js';
 import { createEvent, type NewEvent, type QueueSample, type ScreenState } from './state.js';

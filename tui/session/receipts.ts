@@ -1,4 +1,4 @@
-import { formatReceipt } from '../../protocol/delivery.js';
+import { formatReceipt } from '../../protocol/schema/receipt.js';
 import { getCommandDefinition } from '../grammar/words.js';
 import type { OutputEntry } from './state.js';
 

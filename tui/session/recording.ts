@@ -3,7 +3,7 @@
  * a state snapshot, so that old chapters can be dropped and seeking replays only one chapter.
  */
 import { gunzipSync, gzip } from 'node:zlib';
-import { redactSecretsInJson } from '../../protocol/secret-text.js';
+import { redactSecretsInJson } from '../../protocol/secrets/secret-text.js';
 import { upgradeFaultText } from './faults.js';
 import { isRecordedAction, type RecordedAction, reduceScreen, type ScreenAction } from './reducer.js';
 import { initialScreenState, type OutputEntry, pickRecordedState, type ScreenState } from './state.js';

@@ -1,7 +1,7 @@
 /** The TUI's actions, and the pure reducer that applies them to the screen state. */
 
 import type { Observation, SessionInfo } from '../../protocol/client/types.js';
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import type { LocalNode } from '../cluster/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
 import { applyObservation, applyProcessList } from './cluster.js';

@@ -1,6 +1,6 @@
 /** Provides the TUI with a recording in place of a live cluster. */
 import { ConcordError } from '../../protocol/errors.js';
-import { allGroupNames, routeQueue } from '../../protocol/groups.js';
+import { allGroupNames, routeQueue } from '../../protocol/schema/routing.js';
 import { complete, tryParseCommand, usageForLine } from '../grammar/index.js';
 import type { CommandContext, GroupDirectory } from './call.js';
 import type { ScreenContext } from './context.js';

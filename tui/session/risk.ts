@@ -1,5 +1,5 @@
 /** Describes which Raft groups one more node failure would stop, briefly for any number of groups. */
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { compareNames, formatNames } from '../names.js';
 
 /** A Raft group, and the voters whose individual failure would stop it. */

@@ -1,6 +1,7 @@
 /** Queries the nodes for their certificate authorities, because the client's secret can predate their certificates. */
+
+import { listSecrets, type SecretListing } from '../../protocol/client/admin/user-secrets.js';
 import type { CallOptions, Cluster } from '../../protocol/client/index.js';
-import { listSecrets, type SecretListing } from '../../protocol/client/user-secrets.js';
 import { ConcordError } from '../../protocol/errors.js';
 import {
   type AuthorityInfo,

@@ -1,5 +1,5 @@
 /** Computes and describes how close the whole cluster is to losing a quorum. Pure. */
-import { majorityOf } from '../../protocol/replication.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import { type GroupSummary, selectGroups } from './groups.js';
 import { describeGroups, describeRisk } from './risk.js';
 import { absenceOf, countsTowardQuorum, sortedNodes } from './selectors.js';

@@ -2,8 +2,8 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { ConcordError } from '../../protocol/errors.js';
-import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secret-text.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secrets/secret-text.js';
 
 const RETRY_DELAY_MS = 10;
 

@@ -1,8 +1,8 @@
 /** Pure selectors that derive each node's liveness and condition from the screen state. */
 
-import { routeQueue } from '../../protocol/groups.js';
-import type { Fault, GroupState } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
+import type { Fault, GroupState } from '../../protocol/schema/node-state.js';
+import { routeQueue } from '../../protocol/schema/routing.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { compareNames } from '../names.js';
 import type { NodeAbsence, NodeView, ScreenState } from './state.js';
 import { AUTO } from './view.js';

@@ -1,7 +1,7 @@
 /** Lists the sessions of a cluster, page by page. */
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from './call.js';
 
 /**

@@ -4,8 +4,8 @@
  * persists.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { NodeState } from '../../protocol/node-state.js';
-import { majorityOf } from '../../protocol/replication.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import type { CommandCall } from './call.js';
 import {
   type ClusterStatus,

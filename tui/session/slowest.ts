@@ -1,6 +1,7 @@
 /** Merges and formats the slowest commands of the last hour that the nodes report. */
-import type { SlowState } from '../../protocol/node-state.js';
-import { describeWait } from '../../protocol/waits.js';
+
+import { describeWait } from '../../protocol/schema/latency-breakdown.js';
+import type { SlowState } from '../../protocol/schema/node-state.js';
 import { formatLatency } from '../spelling.js';
 
 /** Equals the number of slow commands that each node keeps. */

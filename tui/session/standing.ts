@@ -1,7 +1,8 @@
 /** Computes a Raft group's quorum health: which voters count, and whose failure would stop the group. Pure. */
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { NodeState } from '../../protocol/node-state.js';
-import { majorityOf } from '../../protocol/replication.js';
+
+import type { NodeState } from '../../protocol/schema/node-state.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 
 export interface VoterStatus {
   readonly id: string;

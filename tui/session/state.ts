@@ -1,6 +1,6 @@
 /** The TUI's state: its types, limits and initial value. Times are monotonic readings of `ScreenClock`, in ms. */
 import type { SessionInfo } from '../../protocol/client/types.js';
-import type { GroupState, NodeStateDelta, QueueState } from '../../protocol/node-state.js';
+import type { GroupState, NodeStateDelta, QueueState } from '../../protocol/schema/node-state.js';
 import type { ProcessState } from '../cluster/types.js';
 import { type EditorState, emptyEditor } from '../editor/editor.js';
 import type { Reply } from './reply.js';

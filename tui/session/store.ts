@@ -2,7 +2,7 @@
  * The TUI's state store. It lives outside React, because sockets and keys change it at any time. Listeners are notified
  * of user input immediately, and of other changes at most ten times per second.
  */
-import type { Timer } from '../../protocol/env.js';
+import type { Timer } from '../../protocol/platform/env.js';
 
 export const NOTIFY_INTERVAL_MS_MIN = 100;
 

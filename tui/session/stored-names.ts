@@ -3,10 +3,10 @@
  * (NFD, as in macOS file names). Both look alike, so a user who types either means the name that exists.
  */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
-import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Fence } from '../../protocol/fence.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { Fence } from '../../protocol/schema/fence.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import type { DeliveryReceipt } from '../../protocol/schema/receipt.js';
 import type { ArgumentKind, ArgumentSpec, FlagSpec, MessageArgument } from '../grammar/word.js';
 import { getCommandDefinition, getSupportedFlags, type ParsedCommand } from '../grammar/words.js';
 import type { CommandCall } from './call.js';

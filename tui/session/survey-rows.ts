@@ -1,8 +1,8 @@
 /** Converts the cluster status into the rows of `nodes` and `groups`, and the numbers of `status`. */
 
-import type { GroupState } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
-import { majorityOf } from '../../protocol/replication.js';
+import type { GroupState } from '../../protocol/schema/node-state.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { ownValue } from '../../protocol/util/records.js';
 import {
   type ClusterStatus,
   clusterMapOf,

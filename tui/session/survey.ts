@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { GroupState, NodeState } from '../../protocol/node-state.js';
-import type { ZoneLookup } from '../../protocol/replication.js';
+import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
+import type { ZoneLookup } from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { LocalNode } from '../cluster/types.js';
 import { compareNames } from '../names.js';
 import type { CommandCall } from './call.js';

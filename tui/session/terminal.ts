@@ -3,7 +3,7 @@
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { realEnv } from '../../protocol/tcp.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
 import { attachOrStartSupervisor, findSupervisor } from '../cluster/attach.js';
 import { ReconnectingSupervisor } from '../cluster/held-keeper.js';
 import type { FaultMode, LocalNode, Supervisor } from '../cluster/types.js';

@@ -1,5 +1,5 @@
 /** How many node and zone failures the cluster survives, computed from the voters that its Raft groups have. Pure. */
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+
 import {
   domainFailureTolerance,
   domainSizes,
@@ -8,7 +8,8 @@ import {
   REPLICAS_DEFAULT,
   spreadEvenly,
   type ZoneLookup,
-} from '../../protocol/replication.js';
+} from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
 

@@ -1,6 +1,6 @@
 /** Renders a trace as text: a summary line, then a timeline bar with annotations for the client and each node. */
 import type { TraceReport, TraceSpan } from '../../protocol/client/types.js';
-import { TRACE_CLIENT } from '../../protocol/waits.js';
+import { TRACE_CLIENT } from '../../protocol/schema/latency-breakdown.js';
 import { fitToWidth } from '../terminal/cells.js';
 
 const BAR_WIDTH = 28;

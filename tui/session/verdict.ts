@@ -1,7 +1,7 @@
 /** Summarizes the cluster's health in one sentence, with the command that fixes it. Pure. */
 
-import type { GroupState } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
+import type { GroupState } from '../../protocol/schema/node-state.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { formatList, formatNames } from '../names.js';
 import { isIsolated, selectGroups } from './groups.js';
 import { isGroupStopped } from './integrity.js';

@@ -1,5 +1,5 @@
 /** Samples, once a second, each node's request rate (commands and reads) and replication progress. Pure. */
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { isLive, sortedNodes } from './selectors.js';
 import type { CommitProgress, NodeView, RequestRateSample, ScreenState } from './state.js';
 

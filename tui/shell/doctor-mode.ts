@@ -1,7 +1,7 @@
 /** The `concord doctor` subcommand: checks a cluster, and this machine if any of the cluster's nodes run here. */
 import { existsSync } from 'node:fs';
+import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { findSupervisor } from '../cluster/attach.js';
 import { type AuthorityReport, buildAuthorityReport } from '../doctor/authorities.js';
 import {

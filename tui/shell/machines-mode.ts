@@ -1,7 +1,7 @@
 /** The `concord invite` and `concord certs` subcommands, which create the credentials that new nodes need. */
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInvitation, formatInvitation, formatJoinInstructions } from '../../protocol/client/invitation.js';
+import { createInvitation, formatInvitation, formatJoinInstructions } from '../../protocol/client/admin/invitation.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';

@@ -1,7 +1,7 @@
 /** Defines the `concord` command line: its options, and a subcommand for every CLI command. */
 import { Argument, Command, CommanderError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
-import { redactSecrets } from '../../protocol/secret-text.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { createRunCommand } from '../batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../bench/options.js';
 import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../drill/options.js';

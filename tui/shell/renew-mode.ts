@@ -6,11 +6,11 @@
 import { X509Certificate } from 'node:crypto';
 import { accessSync, constants, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { addSecret, listSecrets } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/index.js';
-import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { generateSecret } from '../../protocol/secret.js';
-import { parseSecrets } from '../../protocol/secret-text.js';
+import { generateSecret } from '../../protocol/secrets/secret.js';
+import { parseSecrets } from '../../protocol/secrets/secret-text.js';
 import { joinNames } from '../../protocol/tls/authorities.js';
 import { keyIdOf, type PemFiles } from '../../protocol/tls/credentials.js';
 import {

@@ -1,7 +1,7 @@
 /** The `concord replay` subcommand: shows a recording in the TUI, without a cluster. */
 import { readFileSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { standardError } from '../plain/standard-streams.js';

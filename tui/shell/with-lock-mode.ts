@@ -1,8 +1,8 @@
 /** The `concord with-lock` subcommand: acquires a lock, runs a program, and releases the lock. */
 import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
-import { discountClockDrift } from '../../protocol/clock.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { discountClockDrift } from '../../protocol/platform/clock.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { createClusterHandle, onInterrupt } from '../plain/line-mode.js';

@@ -4,7 +4,7 @@
  * used, and keeps the cursor at the prompt.
  */
 import { EventEmitter } from 'node:events';
-import type { Timer } from '../../protocol/env.js';
+import type { Timer } from '../../protocol/platform/env.js';
 
 /** A terminal, or a capture in tests. */
 export interface TerminalOutput {

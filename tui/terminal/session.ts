@@ -4,7 +4,7 @@
  */
 
 import { constants } from 'node:os';
-import { debounceSignal } from '../../protocol/signal-echoes.js';
+import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
 import { stopForeground } from './environment.js';
 import type { FrameClock } from './frame-out.js';
 import type { KeyEvent } from './key-event.js';

@@ -1,5 +1,5 @@
 /** The cache panel: recently changed keys, and their state on each node. */
-import type { CacheLine } from '../../protocol/node-state.js';
+import type { CacheLine } from '../../protocol/schema/node-state.js';
 import { type CacheKeyView, selectCacheKeys } from '../session/cache-keys.js';
 import { sortedNodes } from '../session/selectors.js';
 import type { NodeView, ScreenState } from '../session/state.js';

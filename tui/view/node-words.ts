@@ -1,8 +1,8 @@
 /** Derives the glyph, label and description of a node's state. Every state has a label, not only a colour. */
 
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { CacheState } from '../../protocol/node-state.js';
-import { ownValue } from '../../protocol/records.js';
+import type { CacheState } from '../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { formatList } from '../names.js';
 import { describeFaults, describeRepairWait } from '../session/faults.js';
 import { isIsolated, selectGroup } from '../session/groups.js';

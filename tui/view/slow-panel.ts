@@ -1,5 +1,5 @@
 /** The panel of the slowest commands of the last hour, and what they waited for. */
-import type { SlowState } from '../../protocol/node-state.js';
+import type { SlowState } from '../../protocol/schema/node-state.js';
 import { describeWaits, takeSlowest } from '../session/slowest.js';
 import type { ScreenState } from '../session/state.js';
 import { formatLatency } from '../spelling.js';

@@ -1,6 +1,6 @@
 /** Renders an array of objects as a table with one column per key, fitted to a width. */
 
-import { ownValue } from '../../protocol/records.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { formatDuration, isEmptyValue } from '../spelling.js';
 import { displayWidth, fitToWidth, truncateEnd } from '../terminal/cells.js';
 import type { Theme } from './look.js';

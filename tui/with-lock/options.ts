@@ -1,7 +1,7 @@
 /** The subcommand `concord with-lock` and its options. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type LockMode, WAIT_MS } from '../../protocol/client/index.js';
-import { LOCK_SERVICE } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { LOCK_MODE_HELP } from '../grammar/locks.js';
 import { parseDuration, parseWaitTime } from '../grammar/value.js';

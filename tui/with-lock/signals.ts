@@ -7,7 +7,7 @@
  * ssh and sudo ask for passwords. The program would also survive a kill of the whole group, and run without its lock.
  */
 import { spawn } from 'node:child_process';
-import { afterDuplicateSignals } from '../../protocol/signal-echoes.js';
+import { afterDuplicateSignals } from '../../protocol/platform/signal-debounce.js';
 import { onSignals } from '../control-flow.js';
 import { shouldOutliveTerminal } from '../terminal/nohup.js';
 

@@ -1,5 +1,5 @@
 /** Entry point of the watchdog process, which terminates the program if `with-lock` dies or stays suspended. */
-import { machineUptimeMs } from '../../protocol/clock.js';
+import { machineUptimeMs } from '../../protocol/platform/clock.js';
 import { ignoreSignals } from './signals.js';
 import { ProcessTree } from './started.js';
 import type { WatchdogReport } from './watchdog.js';

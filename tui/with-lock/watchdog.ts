@@ -5,7 +5,7 @@
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
-import { machineUptimeMs } from '../../protocol/clock.js';
+import { machineUptimeMs } from '../../protocol/platform/clock.js';
 import type { ProcessIdentity } from './started.js';
 
 const WATCHDOG_PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta.url));

@@ -1,12 +1,12 @@
 /** Reads the state of a running cluster and encodes it as a backup archive. */
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { BackupWriter, RECORD_KIND } from '../../protocol/backup.js';
-import { type FileRoot, readChunks } from '../../protocol/backup-chunks.js';
+import { type FileRoot, readChunks } from '../../protocol/backup/backup-chunks.js';
+import { BackupWriter, RECORD_KIND } from '../../protocol/backup/backup-format.js';
 import type { Cluster, Receipt } from '../../protocol/client/index.js';
-import { encode } from '../../protocol/codec.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { CommandCall } from '../session/call.js';
 import { ProgressMeter } from './meter.js';
 

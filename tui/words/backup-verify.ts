@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { ARCHIVE_ERROR_PREFIX, ArchiveError, type BackupContents } from '../../protocol/backup.js';
+import { ARCHIVE_ERROR_PREFIX, ArchiveError, type BackupContents } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isStandardInput } from '../../protocol/standard-paths.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { isStandardInput } from '../../protocol/platform/standard-paths.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
 import type { CommandCall } from '../session/call.js';
 

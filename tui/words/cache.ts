@@ -1,8 +1,8 @@
 /** CLI commands for keys and the cache. Each node caches the keys that clients request, and no copy is ever stale. */
 import { ConcordError } from '../../protocol/errors.js';
-import { routeOperation } from '../../protocol/groups.js';
-import type { ResultOf } from '../../protocol/operations.js';
-import { nodeOfCache } from '../../protocol/services/cache.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import { routeOperation } from '../../protocol/schema/routing.js';
+import { nodeOfCache } from '../../protocol/schema/services/cache.js';
 import { formatList } from '../names.js';
 import { outcomeOf, runWithReceipt } from '../session/call.js';
 import { fetchClientNames } from '../session/sessions.js';

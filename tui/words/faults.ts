@@ -1,6 +1,6 @@
 /** CLI commands that inject and remove faults in nodes and network links. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { Fault } from '../../protocol/node-state.js';
+import type { Fault } from '../../protocol/schema/node-state.js';
 import { formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, requireNode } from '../session/call.js';
 import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../session/survey.js';

@@ -2,7 +2,7 @@
 import { open } from 'node:fs/promises';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 
 /** Reads at most one byte more than the message body limit. @throws ConcordError INVALID, TOO_BIG */
 export async function readBodyFile(path: string): Promise<Buffer> {

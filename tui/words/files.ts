@@ -11,7 +11,7 @@ import type {
   StoredFile,
 } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isStandardInput } from '../../protocol/standard-paths.js';
+import { isStandardInput } from '../../protocol/platform/standard-paths.js';
 import { formatValue } from '../grammar/write.js';
 import { compareNames, formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../session/call.js';

@@ -1,7 +1,7 @@
 /** CLI commands for software bugs: comparing replicas, and skipping a log entry that stops them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
-import type { ComparisonResult } from '../../protocol/node-state.js';
+import type { ComparisonResult } from '../../protocol/schema/node-state.js';
 import { formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, resolveGroup } from '../session/call.js';
 import { fetchClusterStatus, replicasOf } from '../session/survey.js';

@@ -9,7 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { ConcordError } from '../../protocol/errors.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 

@@ -1,9 +1,9 @@
 /** CLI commands for locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { ResultOf } from '../../protocol/operations.js';
-import { LOCK_MODES } from '../../protocol/services/locks.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
 import { formatValue } from '../grammar/write.js';
 import { formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runForOutcome } from '../session/call.js';

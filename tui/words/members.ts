@@ -1,8 +1,8 @@
 /** Adds local nodes to the cluster, and removes nodes from it. */
 
-import { isAddress } from '../../protocol/address.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { isAddress } from '../../protocol/platform/address.js';
 import type { CommandCall } from '../session/call.js';
 import { AUTO } from '../session/view.js';
 import { awaitRemoval, readClusterMap, requireRemovable, withRemovalError } from './removal.js';

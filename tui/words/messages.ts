@@ -1,13 +1,14 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
-import { decodePlainBody } from '../../protocol/body-value.js';
-import { type AckResults, isLateAck, toAckError } from '../../protocol/client/queues/acks.js';
-import { fetchStacks, peekPage } from '../../protocol/client/queues/upkeep.js';
+
+import { type AckResults, isLateAck, toAckError } from '../../protocol/client/queues/ack-batcher.js';
+import { fetchStacks, peekPage } from '../../protocol/client/queues/queue-admin.js';
 import type { CallOptions, Cluster, Queue, Receipt } from '../../protocol/client/types.js';
-import { encode } from '../../protocol/codec.js';
-import { type DeliveryReceipt, formatReceipt } from '../../protocol/delivery.js';
+import { decodePlainBody } from '../../protocol/encoding/body-value.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
-import { PRIORITY } from '../../protocol/services/queues.js';
+import type { ArgumentOf, ResultOf } from '../../protocol/schema/operations.js';
+import { type DeliveryReceipt, formatReceipt } from '../../protocol/schema/receipt.js';
+import { PRIORITY } from '../../protocol/schema/services/queues.js';
 import type { MessageArgument } from '../grammar/word.js';
 import { type CommandCall, type CommandOutcome, captureReceipt, outcomeOf, runWithReceipt } from '../session/call.js';
 

@@ -1,7 +1,7 @@
 /** Fetches metrics and formats them as a table with a column per node and one for limits. Values are rounded. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { METRIC_PREFIX, METRICS, type MetricPage, type MetricRow } from '../../protocol/metrics.js';
+import { METRIC_PREFIX, METRICS, type MetricPage, type MetricRow } from '../../protocol/schema/metrics.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from '../session/call.js';
 import { NODE_RESPONSE_CODES, queryMembers } from '../session/survey.js';
 

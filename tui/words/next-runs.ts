@@ -3,7 +3,7 @@ import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import { TimeZone } from '../../protocol/cron/time-zone.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 
 const PREVIEWED_RUNS = 3;
 const PAGE_SIZE = 1000;

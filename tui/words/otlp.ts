@@ -1,6 +1,6 @@
 /** Converts a trace to OpenTelemetry (OTLP) JSON. Each node is a service, and the command is the root span. */
 import type { TraceReport } from '../../protocol/client/types.js';
-import { describeWait, TRACE_CLIENT } from '../../protocol/waits.js';
+import { describeWait, TRACE_CLIENT } from '../../protocol/schema/latency-breakdown.js';
 
 const TRACE_ID_BYTES = 16;
 const SPAN_ID_BYTES = 8;

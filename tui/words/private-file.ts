@@ -2,9 +2,9 @@
 import { open } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { constants, gunzipSync } from 'node:zlib';
-import { isBackup } from '../../protocol/backup.js';
+import { isBackup } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { describeSystemError } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { type LocalDestination, saveToDestination } from './local-file.js';
 
 interface FileKind {

@@ -2,8 +2,8 @@
 
 import type { CallOptions, Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import {
   cliNameOf,
   formatSetting,
@@ -14,7 +14,7 @@ import {
   type QueueSettingValue,
   type QueueSettingValues,
   SETTING_ENTRIES,
-} from '../../protocol/services/queue-settings.js';
+} from '../../protocol/schema/services/queue-settings.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { parseDuration } from '../grammar/value.js';
 import { type CommandCall, type CommandOutcome, runForOutcome } from '../session/call.js';

@@ -1,10 +1,10 @@
 /** CLI commands for queues and their messages. */
-import { decodePlainBody } from '../../protocol/body-value.js';
-import { encode } from '../../protocol/codec.js';
+import { decodePlainBody } from '../../protocol/encoding/body-value.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type ArgumentOf, DEFAULT_QUEUE } from '../../protocol/operations.js';
-import { type MessageState, PRIORITY } from '../../protocol/services/queues.js';
+import { type ArgumentOf, DEFAULT_QUEUE } from '../../protocol/schema/operations.js';
+import { type MessageState, PRIORITY } from '../../protocol/schema/services/queues.js';
 import { formatValue } from '../grammar/write.js';
 import { formatList } from '../names.js';
 import { outcomeOf } from '../session/call.js';

@@ -1,6 +1,12 @@
 /** Finds the reason why the removal of a member cannot finish. Pure. */
-import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { fileQuorumOf, isFileQuorum, majorityOf, REPLICAS_DEFAULT } from '../../protocol/replication.js';
+
+import {
+  fileQuorumOf,
+  isFileQuorum,
+  majorityOf,
+  REPLICAS_DEFAULT,
+} from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { formatList, formatNames } from '../names.js';
 import { type ClusterStatus, clusterMapOf, isUp } from '../session/survey.js';
 import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';

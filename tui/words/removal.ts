@@ -1,9 +1,9 @@
 /** The steps of `remove` that can fail: checking that a member can leave, marking it, and waiting for it to leave. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { listMembers } from '../../protocol/client/listings.js';
+import { listMembers } from '../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 import { formatList } from '../names.js';
 import type { CommandCall } from '../session/call.js';
 import { adminQuery, type ClusterStatus, fetchStatusOnce, queryMembers, replicasOf } from '../session/survey.js';

@@ -1,6 +1,6 @@
 /** The `replicas` command, which shows and changes the replication factor. */
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
-import { REPLICAS_MAX } from '../../protocol/replication.js';
+import { REPLICAS_MAX } from '../../protocol/schema/primitives/replication.js';
 import { formatList } from '../names.js';
 import type { CommandCall } from '../session/call.js';
 import { clusterMapOf, fetchClusterStatus, isUp } from '../session/survey.js';

@@ -1,5 +1,5 @@
 /** The definition of a CLI command: its syntax, its implementation and the display of its result. */
-import type { DeliveryReceipt } from '../../protocol/delivery.js';
+import type { DeliveryReceipt } from '../../protocol/schema/receipt.js';
 import type { ArgumentSpec, CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../grammar/word.js';
 import type { CommandCall, CommandOutcome } from '../session/call.js';
 

@@ -1,7 +1,7 @@
 /** The `sem` command, which shows, creates, acquires and releases semaphores. */
 import { type Receipt, WAIT_MS } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/operations.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 import { outcomeOf } from '../session/call.js';
 import { defineCommand } from './row.js';
 

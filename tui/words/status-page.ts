@@ -1,5 +1,5 @@
 /** Condenses the result of `status` for display. If there are many Raft groups, only unusual ones are listed. */
-import { isAddress, parseAddress } from '../../protocol/address.js';
+import { isAddress, parseAddress } from '../../protocol/platform/address.js';
 import { compareNames } from '../names.js';
 import type { GroupRow, NodeRow } from '../session/survey-rows.js';
 

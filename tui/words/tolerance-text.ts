@@ -1,5 +1,10 @@
 /** Describes which failures the cluster survives, and how to make it survive more. */
-import { domainFailureTolerance, domainSizes, REPLICAS_MAX, spreadEvenly } from '../../protocol/replication.js';
+import {
+  domainFailureTolerance,
+  domainSizes,
+  REPLICAS_MAX,
+  spreadEvenly,
+} from '../../protocol/schema/primitives/replication.js';
 import { formatList, formatNames } from '../names.js';
 import type { FailureTolerance } from '../session/tolerance.js';
 import { pluralize } from '../spelling.js';

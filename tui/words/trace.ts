@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { ConcordError } from '../../protocol/errors.js';
-import type { NodeState, SlowState } from '../../protocol/node-state.js';
-import { redactSecrets } from '../../protocol/secret-text.js';
+import type { NodeState, SlowState } from '../../protocol/schema/node-state.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { formatList } from '../names.js';
 import { describeWaits, takeSlowest } from '../session/slowest.js';
 import { adminQuery, queryMembers } from '../session/survey.js';

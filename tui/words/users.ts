@@ -1,13 +1,13 @@
 /** CLI commands for users, their permissions and their login secrets. */
 
+import { listUsers } from '../../protocol/client/admin/listings.js';
+import { addSecret, listSecrets } from '../../protocol/client/admin/user-secrets.js';
 import type { Receipt } from '../../protocol/client/index.js';
-import { listUsers } from '../../protocol/client/listings.js';
-import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/operations.js';
-import { formatPermissions, type Permission, parsePermissions } from '../../protocol/rights.js';
-import { generateSecret } from '../../protocol/secret.js';
-import { packPermissions, USER_SERVICE, unpackPermissions } from '../../protocol/services/users.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import { formatPermissions, type Permission, parsePermissions } from '../../protocol/schema/primitives/permissions.js';
+import { packPermissions, USER_SERVICE, unpackPermissions } from '../../protocol/schema/services/users.js';
+import { generateSecret } from '../../protocol/secrets/secret.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from '../session/call.js';
 import {
   type AuthorityStatus,

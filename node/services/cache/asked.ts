@@ -1,6 +1,6 @@
 /** Decodes what a command needs from a cache line, and determines which caches must relinquish their copies. */
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { CACHE_SERVICE, HOLD_STATE, TAKE_MODE } from '../../../protocol/services/cache.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { CACHE_SERVICE, HOLD_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { readArgument } from '../values.js';
 import { EXPIRY_OPERATION, type LineRow, RECALL, type WaitingRequest } from './rows.js';
 

@@ -4,11 +4,11 @@
  * relinquished. A recall is a marker on a cache's hold, and is resent until the cache complies.
  */
 
-import { encode } from '../../../protocol/codec.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { readAccess, writeAccess } from '../../../protocol/rights.js';
-import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../../../protocol/services/cache.js';
-import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
+import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import {
   type ArgumentReaders,

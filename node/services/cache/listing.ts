@@ -1,8 +1,8 @@
 /** Read-only queries on a shard's cache lines: outstanding recalls for caches, and listings for users. */
-import { encode } from '../../../protocol/codec.js';
+import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/services/cache.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/schema/services/cache.js';
 import { literalPrefixOf, matchesGlob } from '../glob.js';
 import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../machine.js';
 import { ResponsePage } from '../paging.js';

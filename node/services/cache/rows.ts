@@ -1,5 +1,5 @@
 /** The rows that a shard stores for each cache key, and their codecs. */
-import { bytes, type Field, FieldError, flag, list, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { bytes, type Field, FieldError, flag, list, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { plainRow, type RowCodec } from '../stored-table.js';
 

@@ -2,8 +2,8 @@
  * The cluster map: the members, and each shard's target replicas. Members join and leave through commands. The leader
  * proposes placement changes with the state that they are based on, so a late or duplicate entry has no effect.
  */
-import { encode } from '../../../protocol/codec.js';
-import { list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import {
   REPLICAS_DEFAULT,
@@ -12,8 +12,8 @@ import {
   ZONE_PATTERN,
   ZONE_RULE,
   type ZoneLookup,
-} from '../../../protocol/replication.js';
-import { CLUSTER_SERVICE } from '../../../protocol/services/cluster.js';
+} from '../../../protocol/schema/primitives/replication.js';
+import { CLUSTER_SERVICE } from '../../../protocol/schema/services/cluster.js';
 import type { InternalEntry } from '../entry.js';
 import { stringKey } from '../keys.js';
 import {

@@ -2,17 +2,18 @@
  * The members of the cluster. A node ID belongs permanently to one data directory, even after the node is removed. If a
  * node that lost its data, and so its votes, returned under its old ID, the cluster could split.
  */
-import { isAddress } from '../../../protocol/address.js';
-import { encode } from '../../../protocol/codec.js';
-import { oneOf, text, tuple, u53 } from '../../../protocol/fields.js';
+
+import { encode } from '../../../protocol/encoding/codec.js';
+import { oneOf, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { isPrintable, isPrintableAscii } from '../../../protocol/printable.js';
+import { isAddress } from '../../../protocol/platform/address.js';
 import {
   MEMBER_STATES,
   type MembershipState,
   NODE_ID_PATTERN,
   NODE_ID_RULE,
-} from '../../../protocol/services/cluster.js';
+} from '../../../protocol/schema/services/cluster.js';
+import { isPrintable, isPrintableAscii } from '../../../protocol/util/printable.js';
 import type { JoiningNode } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
 import { type Outcome, type ResourceUsage, rejection, result } from '../machine.js';

@@ -2,9 +2,9 @@
  * The target replicas of each shard. A shard's current voters are in its own Raft configuration, which is changed step
  * by step until it matches the target. The placement is then marked as settled.
  */
-import { flag, list, text, tuple, u53 } from '../../../protocol/fields.js';
+import { flag, list, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { shardGroupNames } from '../../../protocol/shards.js';
+import { shardGroupNames } from '../../../protocol/schema/shards.js';
 import type { ShardMove } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
 import type { RowCodec } from '../stored-table.js';

@@ -3,18 +3,18 @@
  * them. Each change is one atomic log entry, and the contents of every visible version are on a quorum of members.
  */
 
-import { encode } from '../../../protocol/codec.js';
-import { findPathProblem } from '../../../protocol/file-path.js';
-import type { RecentFile } from '../../../protocol/node-state.js';
-import type { ArgumentOf, ResultOf } from '../../../protocol/operations.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { findPathProblem } from '../../../protocol/schema/file-path.js';
+import type { RecentFile } from '../../../protocol/schema/node-state.js';
+import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import {
   fileQuorumOf,
   isFileQuorum,
   NO_ZONES,
   REPLICAS_DEFAULT,
   type ZoneLookup,
-} from '../../../protocol/replication.js';
-import { expectedVersion, FILE_SERVICE } from '../../../protocol/services/files.js';
+} from '../../../protocol/schema/primitives/replication.js';
+import { expectedVersion, FILE_SERVICE } from '../../../protocol/schema/services/files.js';
 import type { Member } from '../cluster/members.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../keys.js';
 import {

@@ -1,7 +1,7 @@
 /** The rows of the file service. Hashes are Latin-1 strings, because Buffers would take three times the memory. */
-import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/fields.js';
+import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/services/files.js';
+import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/schema/services/files.js';
 import { plainRow, type RowCodec } from '../stored-table.js';
 
 /** A version of a file. Never changed in place. */

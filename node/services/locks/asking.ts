@@ -1,5 +1,5 @@
 /** Handles the commands that request locks: `lock.acquire` and `lock.convert`. */
-import type { ArgumentOf } from '../../../protocol/operations.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { type Command, type Outcome, rejection, result, TOO_MANY_PENDING } from '../machine.js';
 import { RULES_V4 } from '../rules.js';
 import type { AcquireResult, LockCounts } from './counts.js';

@@ -1,5 +1,5 @@
 /** Lock metrics since this process started. The state machine's behaviour never depends on them. */
-import { Histogram } from '../../../protocol/histogram.js';
+import { Histogram } from '../../../protocol/util/histogram.js';
 import { ContentionTracker } from './contention.js';
 import type { Mode } from './modes.js';
 import type { Hold, LockRequest } from './rows.js';

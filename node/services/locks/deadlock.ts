@@ -12,7 +12,7 @@
  * of waiters nor an owner with thousands of holds is enough to make the search long. If there is a cycle, the forward
  * search finds a shortest one.
  */
-import { getOrInsert } from '../../../protocol/maps.js';
+import { getOrInsert } from '../../../protocol/util/maps.js';
 import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
 import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from './rows.js';
 

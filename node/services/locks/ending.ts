@@ -1,6 +1,6 @@
 /** Ends lock holds and requests on release, revocation, timeout or the end of their session. */
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import { type Command, type Outcome, rejection, result } from '../machine.js';
 import type { LockCounts } from './counts.js';
 import type { ApplyContext, GrantRules } from './granting.js';

@@ -1,8 +1,8 @@
 /** Read-only lock operations: inspect one lock, list locks, list wait-for edges and check a fencing token. */
 
-import { encode } from '../../../protocol/codec.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { literalPrefixOf, matchesGlob } from '../glob.js';
 import { type Outcome, result } from '../machine.js';
 import { ResponsePage } from '../paging.js';

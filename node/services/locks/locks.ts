@@ -1,7 +1,7 @@
 /** The lock service of the coordination group. Routes commands to their handlers and processes deadlines. */
 
-import { writeAccess } from '../../../protocol/rights.js';
-import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
+import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
+import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
   ArgumentReaders,

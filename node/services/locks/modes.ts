@@ -1,5 +1,5 @@
 /** Lock modes and their conflicts. */
-import { LOCK_MODES, type LockModeNumber } from '../../../protocol/services/locks.js';
+import { LOCK_MODES, type LockModeNumber } from '../../../protocol/schema/services/locks.js';
 
 /** Shared, update or exclusive, from weakest to strongest. Update is compatible with shared, but not with update. */
 export type Mode = LockModeNumber;

@@ -1,9 +1,9 @@
 /** Stores events about a session's holds that it did not cause, such as revocations, until it confirms them. */
-import { encode } from '../../../protocol/codec.js';
-import { text, tuple, u53 } from '../../../protocol/fields.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { addCount } from '../../../protocol/maps.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { addCount } from '../../../protocol/util/maps.js';
 import { comparePairs, numberKey, pairKey, stringKey } from '../keys.js';
 import {
   type CommandId,

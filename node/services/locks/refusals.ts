@@ -1,7 +1,7 @@
 /** Builds the error responses to lock requests, with a message and details about the blocking owners. */
-import { clipText } from '../../../protocol/fields.js';
+import { clipText } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { lockModeName } from '../../../protocol/services/locks.js';
+import { lockModeName } from '../../../protocol/schema/services/locks.js';
 import { type Outcome, rejection } from '../machine.js';
 import type { DeadlockCycle, WaitEdge } from './deadlock.js';
 import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } from './rows.js';

@@ -1,8 +1,8 @@
 /** The data model of the lock service: locks, owners, holds and requests. Only `LockState` modifies them. */
 import { LIMITS } from '../../../protocol/limits.js';
-import { isPrintable } from '../../../protocol/printable.js';
-import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
-import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
+import { isPrintable } from '../../../protocol/util/printable.js';
 import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockWaitQueue } from './queue.js';
 

@@ -1,5 +1,5 @@
 /** The tables of the lock service and their derived indexes. Changes all rows as `GrantRules` decides. */
-import { addCount } from '../../../protocol/maps.js';
+import { addCount } from '../../../protocol/util/maps.js';
 import { compareStrings, pairKey, stringKey, tupleKey } from '../keys.js';
 import { RecentNames } from '../recent-names.js';
 import type { Table } from '../table.js';

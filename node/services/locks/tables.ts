@@ -1,7 +1,7 @@
 /** The row formats of the lock tables. `LockState` resolves references between rows after all rows are loaded. */
-import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import type { RowCodec } from '../stored-table.js';
 import { isMode, type Mode } from './modes.js';
 import { type Hold, type Lock, type LockOwner, type LockRequest, newLock, newOwner, type RequestItem } from './rows.js';

@@ -2,11 +2,11 @@
  * Hand-written MessagePack decoders and encoders for the most frequent lock commands. They are several times faster
  * than the generic codec, and tests check that both produce the same result.
  */
-import { FieldError } from '../../../protocol/fields.js';
+import { FieldError } from '../../../protocol/encoding/fields.js';
+import { MsgpackReader } from '../../../protocol/encoding/reader.js';
+import { createScratch, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { MsgpackReader } from '../../../protocol/reader.js';
-import { createScratch, MsgpackWriter } from '../../../protocol/writer.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import type { Mode } from './modes.js';
 import { LOCK_LIMITS, type Lock, type RequestItem } from './rows.js';
 

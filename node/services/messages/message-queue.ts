@@ -1,5 +1,5 @@
 /** The messages of one queue, in one backlog per priority. The highest priority is delivered first. */
-import { PRIORITY } from '../../../protocol/services/queues.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { compareNumbers } from '../keys.js';
 import { createIndex, type SortedIndex } from '../table.js';
 import { Backlog, type LocatedMessage, type MessageLocation } from './backlog.js';

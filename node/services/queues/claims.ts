@@ -1,6 +1,6 @@
 /** Lists what sessions wait for and hold in queues, so that it can be revoked if their user loses a permission. */
 
-import { readAccess, writeAccess } from '../../../protocol/rights.js';
+import { readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Effects, Position } from '../machine.js';
 import type { MessageStore } from '../messages/messages.js';

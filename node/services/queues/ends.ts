@@ -1,6 +1,6 @@
 /** Stores the failure reason and stack trace of each dead letter, for inspection. */
-import { text } from '../../../protocol/fields.js';
-import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
+import { text } from '../../../protocol/encoding/fields.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { type TupleKey, tupleKey } from '../keys.js';
 import type { PagedRowCodec } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';

@@ -1,5 +1,5 @@
 /** Tracks commands that wait for job events, and limits how many of them one log entry responds to. */
-import { either, flag, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { either, flag, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { compareStrings } from '../keys.js';
 import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../machine.js';
 import { RULES_V4 } from '../rules.js';

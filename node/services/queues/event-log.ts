@@ -1,8 +1,8 @@
 /** Stores the job events of a shard's queues in paged tables, with indexes that avoid reading the events. */
-import { decodePlainBody } from '../../../protocol/body-value.js';
-import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
-import { bitmapHasId, hasIdBitmap } from '../../../protocol/job-ids.js';
-import { JOB_EVENTS, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
+import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
+import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { bitmapHasId, hasIdBitmap } from '../../../protocol/schema/job-ids.js';
+import { JOB_EVENTS, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { stringKey, type TupleKey, tupleKey } from '../keys.js';
 import type { PagedIndex, PagedRowCodec } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';

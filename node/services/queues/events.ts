@@ -1,10 +1,10 @@
 /** Records job events for clients that query or listen to them. Only queues with a `keep_ms` have events. */
 
-import { encode } from '../../../protocol/codec.js';
-import { tuple, u53 } from '../../../protocol/fields.js';
-import { encodeIdBitmap, hasIdBitmap } from '../../../protocol/job-ids.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
+import { encodeIdBitmap, hasIdBitmap } from '../../../protocol/schema/job-ids.js';
+import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { stringKey, tupleKey } from '../keys.js';
 import {
   type Command,

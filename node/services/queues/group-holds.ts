@@ -3,7 +3,7 @@
  * settles the delivery, the visibility timeout expires or the session ends, so that a group's jobs never overlap.
  */
 
-import { tuple, u53 } from '../../../protocol/fields.js';
+import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { type TupleKey, tupleKey } from '../keys.js';
 import type { RowCodec } from '../stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';

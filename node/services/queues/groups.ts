@@ -1,5 +1,5 @@
 /** Message groups: their messages are delivered one at a time in ID order, each after the last is finished or dead. */
-import { list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { stringKey, type TupleKey, tupleKey } from '../keys.js';
 import type { PagedIndex, PagedRowCodec } from '../paged-table.js';

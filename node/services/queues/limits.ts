@@ -1,6 +1,6 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
-import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 
 export interface QueueLimits {
   /** Maximum size of one message body. Error: `TOO_BIG`. */

@@ -1,8 +1,8 @@
 /** Read-only operations that inspect queues, messages and schedules. */
 
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { toPositional } from '../../../protocol/services/queue-settings.js';
-import { BASIC_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { toPositional } from '../../../protocol/schema/services/queue-settings.js';
+import { BASIC_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { matchesGlob } from '../glob.js';
 import { compareStrings } from '../keys.js';
 import type { Instant, Outcome } from '../machine.js';

@@ -1,5 +1,5 @@
 /** Tracks the deliveries that sessions have not confirmed yet, and the requests of waiting consumers. */
-import { flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { flag, list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { pairKey } from '../keys.js';
 import type { RowCodec } from '../stored-table.js';

@@ -1,5 +1,5 @@
 /** Changes messages without a receipt: redrives, purges, removals and the repair of invalid priorities. */
-import { type MessageState, PRIORITY } from '../../../protocol/services/queues.js';
+import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
 import type { Instant } from '../machine.js';
 import { NEW_RECORD } from '../messages/chunk.js';
 import type { MessageQueue } from '../messages/message-queue.js';

@@ -1,8 +1,12 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
-import { encode } from '../../../protocol/codec.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { fromPositional, type QueueSettingsChange, toPositional } from '../../../protocol/services/queue-settings.js';
-import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import {
+  fromPositional,
+  type QueueSettingsChange,
+  toPositional,
+} from '../../../protocol/schema/services/queue-settings.js';
+import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { type Instant, type Outcome, rejection, result } from '../machine.js';
 import type { MessageLocation } from '../messages/backlog.js';
 import { NEW_RECORD } from '../messages/chunk.js';

@@ -1,5 +1,5 @@
 /** Deduplication IDs that each have their own expiry time. Used for recurring messages and for old log entries. */
-import { tuple, u53 } from '../../../protocol/fields.js';
+import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { type TupleKey, tupleKey } from '../keys.js';
 import { plainRow } from '../stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../table.js';

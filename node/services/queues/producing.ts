@@ -1,7 +1,7 @@
 /** Handles `queue.produce`: skips duplicates, and adds either all of the remaining messages or none. */
 
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { PRIORITY } from '../../../protocol/services/queues.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { type Instant, type Outcome, rejection, result } from '../machine.js';
 import type { MessageVolume } from '../messages/tally.js';
 import type { QueueLimits } from './limits.js';

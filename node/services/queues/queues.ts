@@ -3,11 +3,11 @@
  * consists only of its messages, waiters and settings, so nothing is stored for a queue that has none of these.
  */
 
-import { encode } from '../../../protocol/codec.js';
-import { tuple, u53 } from '../../../protocol/fields.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { QUEUE_SETTINGS } from '../../../protocol/services/queue-settings.js';
-import { ACK_STATUS, DEFAULT_QUEUE, PRIORITY, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { tuple, u53 } from '../../../protocol/encoding/fields.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
+import { ACK_STATUS, DEFAULT_QUEUE, PRIORITY, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { InternalEntry } from '../entry.js';
 import { compareStrings } from '../keys.js';

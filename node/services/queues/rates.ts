@@ -4,7 +4,7 @@
  * second, so under `RULES_V4` a sliding window also caps the deliveries in any second.
  */
 
-import { list, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { list, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { stringKey, tupleKey } from '../keys.js';
 import { RULES_V4 } from '../rules.js';
 import { plainRow, type RowCodec } from '../stored-table.js';

@@ -3,8 +3,8 @@
  * It is therefore quarantined: it waits for an idle session, which then gets no other message for a limited time.
  */
 
-import { flag, tuple, u32, u53 } from '../../../protocol/fields.js';
-import { PRIORITY } from '../../../protocol/services/queues.js';
+import { flag, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { comparePairs, type TupleKey, tupleKey } from '../keys.js';
 import type { RowCodec } from '../stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';

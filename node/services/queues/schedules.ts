@@ -7,9 +7,9 @@
  * schedule then stays on the timeline until it runs or a `wallPlan` entry replaces the plan.
  */
 
-import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import type { InternalEntry, PlannedRun, WallPlannedRun } from '../entry.js';
 import { stringKey, type TupleKey, tupleKey } from '../keys.js';
 import { type Instant, type Outcome, type Position, rejection, type UnplannedSchedule } from '../machine.js';

@@ -2,7 +2,7 @@
  * Stores the settings of a shard's queues, and changes them atomically. A queue with default settings has no row. The
  * rate limiter and the job events each store their own setting, because the released row formats keep it there.
  */
-import { either, flag, tuple, u32 } from '../../../protocol/fields.js';
+import { either, flag, tuple, u32 } from '../../../protocol/encoding/fields.js';
 import {
   NAMED_SETTINGS,
   POSITIONAL_NAMES,
@@ -13,7 +13,7 @@ import {
   type QueueSettingValues,
   SETTING_ENTRIES,
   toPositional,
-} from '../../../protocol/services/queue-settings.js';
+} from '../../../protocol/schema/services/queue-settings.js';
 import { compareStrings, stringKey } from '../keys.js';
 import { type Instant, type Outcome, rejection } from '../machine.js';
 import type { RowCodec } from '../stored-table.js';

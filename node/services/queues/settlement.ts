@@ -1,6 +1,6 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
-import { encode } from '../../../protocol/codec.js';
-import { ACK_STATUS } from '../../../protocol/services/queues.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
 import type { Instant } from '../machine.js';
 import { counterOf } from '../message-ids.js';
 import type { MessageLocation } from '../messages/backlog.js';

@@ -1,5 +1,5 @@
 /** Maps the stored states of messages to the state names that clients see. */
-import type { BasicState, MessageState } from '../../../protocol/services/queues.js';
+import type { BasicState, MessageState } from '../../../protocol/schema/services/queues.js';
 import type { MessageLocation } from '../messages/backlog.js';
 import { BLOCKED, STATES, stateOf } from '../messages/states.js';
 

@@ -1,5 +1,5 @@
 /** Measures how long messages wait and how long workers process them, in cluster time. Used only for metrics. */
-import { Histogram } from '../../../protocol/histogram.js';
+import { Histogram } from '../../../protocol/util/histogram.js';
 
 /** Number of messages that are timed concurrently, a power of two. With more messages, the metrics are a sample. */
 const SAMPLE_SLOTS = 8192;

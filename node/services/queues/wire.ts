@@ -2,12 +2,12 @@
  * Hand-written MessagePack decoders and encoders for the most frequent queue commands. They are several times faster
  * than the generic codec, and tests check that both produce the same result.
  */
-import { FieldError } from '../../../protocol/fields.js';
+import { FieldError } from '../../../protocol/encoding/fields.js';
+import { MsgpackReader } from '../../../protocol/encoding/reader.js';
+import { createScratch, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { MsgpackReader } from '../../../protocol/reader.js';
-import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
-import { createScratch, MsgpackWriter } from '../../../protocol/writer.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 
 const { body_bytes_max, name_length_max } = LIMITS;
 const { value: messages_max } = QUEUE_SERVICE.limits.messages_per_command_max;

@@ -1,11 +1,11 @@
 /** The semaphore service: named sets of permits that are granted in FIFO order. Every wait has a deadline. */
-import { encode } from '../../../protocol/codec.js';
-import { tuple, u32, u53 } from '../../../protocol/fields.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { writeAccess } from '../../../protocol/rights.js';
-import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
-import { SEMAPHORE_SERVICE } from '../../../protocol/services/semaphores.js';
-import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { SEMAPHORE_SERVICE } from '../../../protocol/schema/services/semaphores.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import { compareStrings, stringKey, tupleKey } from '../keys.js';
 import type { ClientNameLookup } from '../locks/refusals.js';

@@ -1,5 +1,5 @@
 /** Checks permissions by the names of the resources that a request uses, never by what the request claims. */
-import type { AccessRequirement, Permission } from '../../../protocol/rights.js';
+import type { AccessRequirement, Permission } from '../../../protocol/schema/primitives/permissions.js';
 import { matchesGlob } from '../glob.js';
 
 /** Returns the first required permission that the user lacks, or undefined if the user has all of them. */

@@ -1,12 +1,10 @@
 /** The user service of the coordination group. Every node has a replica, so it can authenticate users locally. */
 import { timingSafeEqual } from 'node:crypto';
-import { encode } from '../../../protocol/codec.js';
-import { bytes, type Field, list, tuple, u53 } from '../../../protocol/fields.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { isPrintable } from '../../../protocol/printable.js';
-import type { Permission } from '../../../protocol/rights.js';
-import { USER_NAME_PATTERN, USER_NAME_RULE } from '../../../protocol/secret.js';
-import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { bytes, type Field, list, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import {
   AUTHORITY_ID_BYTES,
   PERMISSION_LIST,
@@ -15,7 +13,9 @@ import {
   SECRET_HASH_BYTES,
   USER_SERVICE,
   unpackPermissions,
-} from '../../../protocol/services/users.js';
+} from '../../../protocol/schema/services/users.js';
+import { USER_NAME_PATTERN, USER_NAME_RULE } from '../../../protocol/secrets/secret.js';
+import { isPrintable } from '../../../protocol/util/printable.js';
 import type { Revocation } from '../entry.js';
 import { stringKey } from '../keys.js';
 import {

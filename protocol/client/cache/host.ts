@@ -3,29 +3,10 @@
  * host has its own connection, so that the expiry of its session releases none of the application's locks. It uses only
  * callbacks, because a node must not depend on when promises run.
  */
-import { CallbackTimer, type TimerHeap } from '../../alarms.js';
-import { encode } from '../../codec.js';
-import type { CloseReason } from '../../connection.js';
-import type { Env } from '../../env.js';
-import { ConcordError } from '../../errors.js';
-import { COORDINATION_GROUP } from '../../groups.js';
-import { getOrInsert } from '../../maps.js';
-import { CACHE_SESSION_TTL_MS, type LineState } from '../../services/cache.js';
-import { CACHE_SESSION_MARKER } from '../../services/sessions.js';
-import { shardGroupName, shardGroupNames, shardOf } from '../../shards.js';
-import type { Link, PushMessage } from '../links/link.js';
-import type { LinkPool, SendBlocker } from '../links/links.js';
-import type { CommandSpec } from '../session/call.js';
-import { type ClientService, ClusterConnection } from '../session/connection.js';
-import { abandonedQueryError } from '../session/ending.js';
-import type { HopTracer } from '../session/hops.js';
-import type { Session } from '../session/session.js';
-import type { SessionInfo } from '../session/types.js';
-import type { CacheAction, ControllerSettings, GiveAction, TakeMode } from './actions.js';
-import { CacheController } from './controller.js';
-import type { CacheLine, LineRecord } from './line.js';
-import { TakeWindow } from './take-window.js';
-import { RecallWatch } from './watch.js';
+
+import type { CacheAction, ControllerSettings, GiveAction, TakeMode } from '../../coherence/actions.js';
+import type { CacheLine, LineRecord } from '../../coherence/cache-line.js';
+import { CacheController } from '../../coherence/controller.js';
 import {
   decodeGiveResponse,
   decodeGrant,
@@ -35,7 +16,27 @@ import {
   encodeTake,
   LINE_OPERATIONS,
   type RecallNotice,
-} from './wire.js';
+} from '../../coherence/wire.js';
+import { encode } from '../../encoding/codec.js';
+import { ConcordError } from '../../errors.js';
+import type { Env } from '../../platform/env.js';
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { CACHE_SESSION_TTL_MS, type LineState } from '../../schema/services/cache.js';
+import { CACHE_SESSION_MARKER } from '../../schema/services/sessions.js';
+import { shardGroupName, shardGroupNames, shardOf } from '../../schema/shards.js';
+import { getOrInsert } from '../../util/maps.js';
+import type { CloseReason } from '../../wire/connection.js';
+import type { Link, PushMessage } from '../links/link.js';
+import type { LinkPool, SendBlocker } from '../links/links.js';
+import type { CommandSpec } from '../session/call.js';
+import { abandonedQueryError } from '../session/call-errors.js';
+import { type ClientService, ClusterConnection } from '../session/connection.js';
+import type { HopTracer } from '../session/hop-tracer.js';
+import type { Session } from '../session/session.js';
+import type { SessionInfo } from '../session/types.js';
+import { RecallWatch } from './recall-watch.js';
+import { TakeWindow } from './take-window.js';
 
 /**
  * How long `close` waits for the session to end. In an application, or if the Raft log accepts no writes, `close` first

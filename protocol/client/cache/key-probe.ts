@@ -3,11 +3,11 @@
  * at any other node would move the value there. Each node is therefore queried only about the cache lines that it
  * holds, and no response contains a value.
  */
-import { READ_FLAGS } from '../../services/cache.js';
+import { READ_FLAGS } from '../../schema/services/cache.js';
 import type { ResolvedOptions } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
-import { forEachConcurrent } from './keys.js';
+import { forEachConcurrent } from './key-listing.js';
 
 /** A node that does not reply within this time is skipped for the rest of the listing. */
 const PROBE_TIMEOUT_MS = 1000;

@@ -2,8 +2,9 @@
  * Limits a cache's `line.take` commands in flight to one shard. Such a command stays pending while another cache has
  * the key, and a shard rejects a session's commands with WAIT_LIMIT once more than `window_max` are pending.
  */
-import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../alarms.js';
+
 import { LIMITS } from '../../limits.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 
 /** Half of the shard's limit, because the shard also counts completed commands until the client confirms them. */
 const IN_FLIGHT_MAX = LIMITS.window_max / 2;

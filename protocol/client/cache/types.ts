@@ -1,6 +1,6 @@
 /** The public types of the cache. */
 import type { ConcordError } from '../../errors.js';
-import type { LineState } from '../../services/cache.js';
+import type { LineState } from '../../schema/services/cache.js';
 import type { CallOptions } from '../session/types.js';
 
 /**

@@ -1,6 +1,6 @@
 /** The public types of file storage. */
 import type { Readable } from 'node:stream';
-import type { RecentFile } from '../../node-state.js';
+import type { RecentFile } from '../../schema/node-state.js';
 import type { CallOptions } from '../session/types.js';
 
 /** The content to upload: bytes, a stream or async iterable of bytes or strings (stored as UTF-8), or a local file. */

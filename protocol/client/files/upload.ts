@@ -1,11 +1,11 @@
 /** Uploads a file's chunks. Each stays in memory until two nodes have it, so the upload survives a node failure. */
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { FILE_SERVICE } from '../../services/files.js';
+import { FILE_SERVICE } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
+import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, computeRoot, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
-import type { ChunkClient, ChunkOptions } from './nodes.js';
-import { ResumableSha256 } from './sha256.js';
+import { ResumableSha256 } from './resumable-sha256.js';
 
 const CHUNKS_IN_FLIGHT_MAX = 8;
 /** A smaller chunk is sent directly, because first checking whether two nodes have it would take longer. */

@@ -1,5 +1,5 @@
 /** Exponential backoff with jitter, so that clients do not all retry at the same moment. */
-import type { Random } from '../../env.js';
+import type { Random } from '../../platform/env.js';
 
 /** Each delay is 50% to 100% of a ceiling that starts at `initial_ms` and doubles up to `max_ms`. */
 export class Backoff {

@@ -1,12 +1,13 @@
 /** A link to one cluster member: a connection that reconnects automatically, and the requests in flight on it. */
-import { CallbackTimer, type TimerHeap } from '../../alarms.js';
-import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../connection.js';
-import type { Env, Timer } from '../../env.js';
+
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
-import type { Message, MessageOf } from '../../messages.js';
+import type { Env, Timer } from '../../platform/env.js';
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
+import type { Message, MessageOf } from '../../wire/messages.js';
 import { Backoff } from './backoff.js';
-import { RequestTable } from './requests.js';
+import { RequestTable } from './request-table.js';
 
 /** Reconnect backoff, measured from the start of one connection attempt to the start of the next. */
 const REDIAL_MS_MIN = 50;

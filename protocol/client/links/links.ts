@@ -1,11 +1,11 @@
 /** Keeps a link to every known member, and selects links by node id, by leadership or in order of preference. */
 
-import type { TimerHeap } from '../../alarms.js';
-import type { CloseReason } from '../../connection.js';
-import type { ClientIdentity, Env } from '../../env.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
-import { type MessageOf, PROTOCOL_VERSION } from '../../messages.js';
+import type { ClientIdentity, Env } from '../../platform/env.js';
+import type { TimerHeap } from '../../platform/timer-heap.js';
+import type { CloseReason } from '../../wire/connection.js';
+import { type MessageOf, PROTOCOL_VERSION } from '../../wire/messages.js';
 import { LeaderTable } from './leaders.js';
 import { Link, type LinkOwner, type PushMessage } from './link.js';
 import type { Member } from './member.js';

@@ -2,12 +2,12 @@
 import { ConcordError } from '../../errors.js';
 import { checkFunction, checkOptions } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
-import { type HoldHandle, SessionHolds } from './claims.js';
-import { PERMISSION_LOST_REASON } from './life.js';
-import { LockHandle, type LockHold } from './lock.js';
-import { ClientLockOwner } from './lock-context.js';
-import { LockEventPoller } from './lock-news.js';
+import { PERMISSION_LOST_REASON } from './hold-state.js';
+import { LockEventPoller } from './lock-event-poller.js';
+import { LockHandle, type LockHold } from './lock-handle.js';
+import { ClientLockOwner } from './lock-owner.js';
 import { createSemaphore } from './semaphore.js';
+import { type HoldHandle, SessionHolds } from './session-holds.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './types.js';
 
 // Capture the global now, because an application's tests may replace it with a fake.

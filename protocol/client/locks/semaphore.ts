@@ -1,10 +1,10 @@
 /** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
 import { checkName, checkOptions, checkWait, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
-import type { HoldHandle, SessionHolds } from './claims.js';
 import { WAIT_MS } from './defaults.js';
-import { HoldState } from './life.js';
+import { HoldState } from './hold-state.js';
 import { LOCK_OPTIONS } from './options.js';
+import type { HoldHandle, SessionHolds } from './session-holds.js';
 import type { Permits, Semaphore } from './types.js';
 
 /** The wire format stores a permit count in 32 bits. */

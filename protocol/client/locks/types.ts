@@ -1,5 +1,5 @@
 /** The public types of locks and semaphores. */
-import type { LockMode } from '../../services/locks.js';
+import type { LockMode } from '../../schema/services/locks.js';
 import type { CallOptions } from '../session/types.js';
 
 /** Options for acquiring a lock. */

@@ -1,5 +1,5 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
-import { mapSettings } from '../../services/queue-settings.js';
+import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type {
   AckOptions,

@@ -1,10 +1,10 @@
 /** Implements `cluster.queue()`: a handle for each queue, which encodes values and sends commands to its shard. */
 
-import { decodeBody } from '../../body-value.js';
+import { decodeBody } from '../../encoding/body-value.js';
+import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import { type Destination, routeQueue } from '../../groups.js';
-import { type ArgumentOf, DEFAULT_QUEUE } from '../../operations.js';
-import { encodeValue } from '../../user-value.js';
+import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
+import { type Destination, routeQueue } from '../../schema/routing.js';
 import {
   checkDuration,
   checkFunction,
@@ -16,16 +16,17 @@ import {
   tryAsync,
 } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseNumber, responseValue } from '../session/receipts.js';
+import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { AckBatcher } from './acks.js';
+import { AckBatcher } from './ack-batcher.js';
 import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVisibility } from './arguments.js';
-import { EnqueueBatcher } from './enqueues.js';
-import { JobEventSubscription } from './events.js';
-import { InFlightMessages } from './in-hand.js';
-import { RetentionCheck } from './keeping.js';
-import { Delivery, type QueueContext, type WireMessage } from './message.js';
+import { Delivery, type QueueContext, type WireMessage } from './delivery.js';
+import { EnqueueBatcher } from './enqueue-batcher.js';
+import { InFlightMessages } from './in-flight-messages.js';
+import { JobEventSubscription } from './job-events.js';
 import { QUEUE_OPTIONS } from './options.js';
+import { RemoteQueueAdmin } from './queue-admin.js';
+import { RetentionCheck } from './retention-check.js';
 import { listSchedules, setSchedule } from './schedules.js';
 import type {
   ConsumeOptions,
@@ -41,7 +42,6 @@ import type {
   WorkOptions,
   WorkProgress,
 } from './types.js';
-import { RemoteQueueAdmin } from './upkeep.js';
 import { QueueWorker } from './worker.js';
 
 /** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */

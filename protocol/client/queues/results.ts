@@ -2,10 +2,10 @@
  * The stored format of job results. If a result cannot be stored, a worker stores the reason instead, as a MessagePack
  * extension that no application value encodes to. Nodes treat both as opaque bytes.
  */
-import { decodeBody } from '../../body-value.js';
+import { decodeBody } from '../../encoding/body-value.js';
+import { clipText } from '../../encoding/fields.js';
 import { ConcordError } from '../../errors.js';
-import { clipText } from '../../fields.js';
-import { QUEUE_SERVICE } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 
 const VALUE_BYTES_MAX = QUEUE_SERVICE.limits.job_value_bytes_max.value;
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;

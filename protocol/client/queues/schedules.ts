@@ -1,13 +1,12 @@
 /** Sets and lists a queue's named schedules. The cluster stores them and produces their jobs without any client. */
-import { decodeBody } from '../../body-value.js';
-
-import type { Destination } from '../../groups.js';
-import type { ResultOf } from '../../operations.js';
-import { QUEUE_SERVICE } from '../../services/queues.js';
-import { encodeValue } from '../../user-value.js';
+import { decodeBody } from '../../encoding/body-value.js';
+import { encodeValue } from '../../encoding/user-value.js';
+import type { ResultOf } from '../../schema/operations.js';
+import type { Destination } from '../../schema/routing.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseValue } from '../session/receipts.js';
+import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
 import { checkPriority } from './arguments.js';
 import type { Schedule, ScheduleOptions } from './types.js';

@@ -1,6 +1,6 @@
 /** The public types of queues. */
 import type { ConcordError } from '../../errors.js';
-import type { MessageState } from '../../services/queues.js';
+import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
 
 /** Options of `queue.produce()` and `queue.produceMany()`. */

@@ -1,8 +1,8 @@
 /** A worker fetches a queue's messages and runs a handler for each. No message is lost if either of them fails. */
-import { CallbackTimer } from '../../alarms.js';
+
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { QUEUE_SERVICE } from '../../services/queues.js';
-import { callListener, emitErrorWarning } from '../callbacks.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import {
@@ -14,14 +14,15 @@ import {
   timeoutWithWait,
 } from '../session/arguments.js';
 import type { CommandPolicy } from '../session/call.js';
+import { callListener, emitErrorWarning } from '../session/callbacks.js';
 import type { CallResponse } from '../session/types.js';
-import { AckBatcher } from './acks.js';
+import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount } from './arguments.js';
-import type { QueueContext, WireMessage } from './message.js';
-import { RemovalPoller } from './removals.js';
-import { visibilityFor, WorkerTask } from './task.js';
-import { shutdownSignals } from './termination.js';
+import type { QueueContext, WireMessage } from './delivery.js';
+import { RemovalPoller } from './removal-poller.js';
+import { shutdownSignals } from './shutdown-signals.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
+import { visibilityFor, WorkerTask } from './worker-task.js';
 
 // Capture the real function, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;

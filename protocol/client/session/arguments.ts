@@ -4,10 +4,10 @@
  */
 
 import { ConcordError } from '../../errors.js';
-import { parseFence } from '../../fence.js';
 import { LIMITS } from '../../limits.js';
-import { redactSecrets } from '../../secret-text.js';
-import { HopTracer } from './hops.js';
+import { parseFence } from '../../schema/fence.js';
+import { redactSecrets } from '../../secrets/secret-text.js';
+import { HopTracer } from './hop-tracer.js';
 import type { CallOptions, CallResponse } from './types.js';
 
 /** About 24 days, which is the longest delay of a Node.js timer. */

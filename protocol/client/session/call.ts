@@ -1,14 +1,15 @@
 /** Tracks one command from the application's call to the response: the request, its progress and its promise. */
-import { type HeapTimer, UNSET_SLOT } from '../../alarms.js';
-import { decode, encode } from '../../codec.js';
-import { encodeEnvelope } from '../../envelope.js';
+
+import { decode, encode } from '../../encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { findOperation, OPERATIONS } from '../../operations.js';
-import type { TraceHop } from '../../told.js';
+import { type HeapTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { findOperation, OPERATIONS } from '../../schema/operations.js';
+import type { TraceHop } from '../../schema/trace-data.js';
+import { encodeEnvelope } from '../../wire/envelope.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { onAbort } from './abort.js';
-import { createRejecter } from './failing.js';
-import type { HopTracer } from './hops.js';
+import { createRejecter } from './async-stack.js';
+import type { HopTracer } from './hop-tracer.js';
 import type { CallResponse } from './types.js';
 
 /**

@@ -2,24 +2,25 @@
  * A client's connection to its cluster: the links to the nodes, the session, the lanes and the queries. It does not
  * depend on the services (locks, queues, cache, files), which register with `watch` to receive its events.
  */
-import { CallbackTimer, type TimerHeap } from '../../alarms.js';
-import { encode } from '../../codec.js';
-import type { CloseReason } from '../../connection.js';
-import type { Env, Random } from '../../env.js';
+
+import { encode } from '../../encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { COORDINATION_DESTINATION, COORDINATION_GROUP, type Destination } from '../../groups.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../operations.js';
+import type { Env, Random } from '../../platform/env.js';
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../schema/operations.js';
+import { COORDINATION_DESTINATION, COORDINATION_GROUP, type Destination } from '../../schema/routing.js';
+import type { CloseReason } from '../../wire/connection.js';
+import type { KeepaliveThread } from '../keepalive/renewer.js';
 import type { Link, PushMessage } from '../links/link.js';
 import type { LinkPool, LinksWatcher } from '../links/links.js';
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
-import { Queries, type QuerySpec } from './ask.js';
-import { encodeRequestBody } from './body.js';
+import { createRejecter } from './async-stack.js';
 import type { CommandPolicy, CommandSpec } from './call.js';
-import type { KeepaliveThread } from './deputy/deputy.js';
-import { createRejecter } from './failing.js';
 import { Lane } from './lane.js';
-import { type QueryKind, runQuery } from './question.js';
-import { fullResponse, withOnReceipt } from './receipts.js';
+import { Queries, type QuerySpec } from './query.js';
+import { encodeRequestBody } from './request-body.js';
+import { fullResponse, withOnReceipt } from './results.js';
+import { type QueryKind, runQuery } from './run-query.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
 import type { CallOptions, CallResponse } from './types.js';
 

@@ -2,23 +2,24 @@
  * A lane is a session's sequence of commands to one Raft group. It handles their responses and settles the calls. A
  * retry keeps its sequence number and gets the cached response, so each command runs at most once.
  */
-import type { TimerHeap } from '../../alarms.js';
+
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { COORDINATION_GROUP } from '../../groups.js';
-import type { MessageOf } from '../../messages.js';
-import { hashedPart } from '../../shards.js';
+import type { TimerHeap } from '../../platform/timer-heap.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { hashedPart } from '../../schema/shards.js';
+import type { MessageOf } from '../../wire/messages.js';
 import type { Link, NodeResponse } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
 import { cancelledError } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
-import { UnconfirmedOutcomes } from './arrivals.js';
 import { type AbandonReason, Call, type CallOwner, type CommandSpec } from './call.js';
-import { abandonedCallError, formatCallError, withheldDetails } from './ending.js';
-import type { HopTracer } from './hops.js';
+import { abandonedCallError, formatCallError, withheldDetails } from './call-errors.js';
+import type { HopTracer } from './hop-tracer.js';
 import { CommandPipeline } from './pipeline.js';
+import { decodeReply, errorFromFailure, isPermanent, isSequenceUnused, retryActionFor } from './retry-policy.js';
 import type { Session } from './session.js';
-import { decodeReply, errorFromFailure, isPermanent, isSequenceUnused, retryActionFor } from './treatment.js';
 import type { CallResponse } from './types.js';
+import { UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
 
 /** Maximum number of a lane's commands that can be in the cluster's wait queues. */
 const PENDING_COMMANDS_MAX = 16_384;

@@ -1,6 +1,7 @@
 /** Implements `cluster.observe()`: subscribes to each node's status, caches the latest state and notifies listeners. */
-import type { CloseReason } from '../../connection.js';
-import type { NodeStateDelta } from '../../node-state.js';
+
+import type { NodeStateDelta } from '../../schema/node-state.js';
+import type { CloseReason } from '../../wire/connection.js';
 import type { Link, NodeResponse, PushMessage } from '../links/link.js';
 import { describeValue, throwInvalid } from './arguments.js';
 import type { ClientService, ClusterConnection } from './connection.js';

@@ -2,7 +2,7 @@
  * Checks the keys of an options object. A misspelt option or an alias is rejected, because the call would not do what
  * was intended. Other unknown keys only cause a warning, so that applications can pass a larger object.
  */
-import { editDistance } from '../../edit-distance.js';
+import { editDistance } from '../../util/edit-distance.js';
 import { checkOptions, describeValue, throwInvalid } from './arguments.js';
 import type { CallOptions } from './types.js';
 

@@ -1,12 +1,13 @@
 /** Pipelines a lane's commands to the leader in sequence order, and resends them after a reconnect or failover. */
-import { CallbackTimer, type TimerHeap } from '../../alarms.js';
+
 import { ConcordError } from '../../errors.js';
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
 import type { Call } from './call.js';
-import { LeaderRoute } from './route.js';
+import { LeaderRoute } from './leader-route.js';
+import { SendQueue } from './send-queue.js';
+import { SendWindow } from './send-window.js';
 import type { Session } from './session.js';
-import { SendQueue } from './waiting.js';
-import { SendWindow } from './window.js';
 
 /** Limit on a lane's command bodies in flight. It is far below the limit of a connection's send buffer. */
 const IN_FLIGHT_BYTES_MAX = 8 << 20;

@@ -2,20 +2,21 @@
  * Opens a client's session on demand, and renews it with keepalives to the leader of the coordination group. The lease
  * is the time during which, by the local clock, the cluster cannot have expired the session.
  */
-import { CallbackTimer, type TimerHeap } from '../../alarms.js';
-import { discountClockDrift } from '../../clock.js';
-import { encode } from '../../codec.js';
-import type { Timer } from '../../env.js';
-import { encodeEnvelope } from '../../envelope.js';
+
+import { encode } from '../../encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { COORDINATION_GROUP } from '../../groups.js';
-import type { MessageOf } from '../../messages.js';
-import { OPERATIONS } from '../../operations.js';
-import { type Queries, Query } from './ask.js';
-import type { KeepaliveThread } from './deputy/deputy.js';
-import { KeepaliveBridge } from './deputy/kept-session.js';
-import type { HopTracer } from './hops.js';
-import { decodeReply, retryActionFor } from './treatment.js';
+import { discountClockDrift } from '../../platform/clock.js';
+import type { Timer } from '../../platform/env.js';
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { OPERATIONS } from '../../schema/operations.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { encodeEnvelope } from '../../wire/envelope.js';
+import type { MessageOf } from '../../wire/messages.js';
+import type { KeepaliveThread } from '../keepalive/renewer.js';
+import type { HopTracer } from './hop-tracer.js';
+import { KeepaliveBridge } from './keepalive-bridge.js';
+import { type Queries, Query } from './query.js';
+import { decodeReply, retryActionFor } from './retry-policy.js';
 import type { SessionInfo } from './types.js';
 
 const KEEPALIVES_PER_TTL = 3;

@@ -1,6 +1,7 @@
 /** The public types of calls, sessions and node events. */
-import type { NodeStateDelta } from '../../node-state.js';
-import type { WaitKind } from '../../waits.js';
+
+import type { WaitKind } from '../../schema/latency-breakdown.js';
+import type { NodeStateDelta } from '../../schema/node-state.js';
 
 /** Options that every request to the cluster accepts. */
 export interface CallOptions {

@@ -1,12 +1,13 @@
 /** Implements `Trace`: records the requests of traced calls, then queries the nodes for their timings. */
-import { COORDINATION_GROUP } from '../../groups.js';
-import type { EntryTimings, TraceHop } from '../../told.js';
-import { describeWait, type WaitInterval } from '../../waits.js';
+
+import { describeWait, type WaitInterval } from '../../schema/latency-breakdown.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
+import type { EntryTimings, TraceHop } from '../../schema/trace-data.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { HopTracer } from '../session/hops.js';
-import { fullResponse } from '../session/receipts.js';
+import { HopTracer } from '../session/hop-tracer.js';
+import { fullResponse } from '../session/results.js';
 import type { Trace, TraceReport } from '../session/types.js';
-import { buildPath, type PathSegment, type TracedEntry } from './path.js';
+import { buildPath, type PathSegment, type TracedEntry } from './critical-path.js';
 
 const QUERY_TIMEOUT_MS = 1000;
 /** Delays between timing queries to the leader, which repeat while a slower member is still writing the entry. */

@@ -2,7 +2,7 @@
 import type { DirectedTest, Mutation } from '../mutation.js';
 
 const BACKUPS = 'node/cache/backups.ts';
-const CONTROLLER = 'protocol/client/cache/controller.ts';
+const CONTROLLER = 'protocol/coherence/controller.ts';
 const HOST = 'protocol/client/cache/host.ts';
 const BACKUP_REPLICATION = 'node/cache/keeping.ts';
 const LINES = 'node/services/cache/lines.ts';
@@ -240,7 +240,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model: a sequence number is forgotten while its request still exists",
     edits: [
       {
-        file: 'protocol/client/cache/remote.ts',
+        file: 'protocol/client/cache/remote-cache.ts',
         before: '{ hasEffect: true, atMostOnce: true,',
         after: '{ hasEffect: true, atMostOnce: false,',
       },

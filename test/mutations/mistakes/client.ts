@@ -4,7 +4,7 @@ import type { Mutation } from '../mutation.js';
 const LANE = 'protocol/client/session/lane.ts';
 const PIPELINE = 'protocol/client/session/pipeline.ts';
 const SESSION = 'protocol/client/session/session.ts';
-const KEEPALIVE_THREAD = 'protocol/client/session/deputy/deputy.ts';
+const KEEPALIVE_THREAD = 'protocol/client/keepalive/renewer.ts';
 
 export const CLIENT_MUTATIONS: readonly Mutation[] = [
   {
@@ -45,7 +45,11 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'The client confirms all commands that it has sent, not only those that got a response, so the Raft group discards responses that are still in flight.',
     source: 'LogCabin: first outstanding RPC of a client',
     edits: [
-      { file: 'protocol/client/session/window.ts', before: 'return this.#first - 1;', after: 'return this.#next - 1;' },
+      {
+        file: 'protocol/client/session/send-window.ts',
+        before: 'return this.#first - 1;',
+        after: 'return this.#next - 1;',
+      },
     ],
   },
   {
@@ -69,7 +73,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'request IDs in pipelined protocols; etcd issue 20418 is a bug of this kind',
     edits: [
       {
-        file: 'protocol/client/links/requests.ts',
+        file: 'protocol/client/links/request-table.ts',
         before: '    this.#size--;\n    return value;',
         after: '    this.#size--;\n    this.#lastId = id - 1;\n    return value;',
       },

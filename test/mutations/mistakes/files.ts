@@ -113,7 +113,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no acknowledged write is lost",
     edits: [
       {
-        file: 'protocol/client/files/appending.ts',
+        file: 'protocol/client/files/appender.ts',
         before: 'return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, version);',
         after: 'return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, undefined);',
       },

@@ -12,7 +12,7 @@ const STATE = 'node/services/locks/state.ts';
 const SEMAPHORES = 'node/services/semaphores/semaphores.ts';
 const FENCES = 'node/services/fences.ts';
 const MACHINE = 'node/services/group-machine.ts';
-const SESSION_HOLDS = 'protocol/client/locks/claims.ts';
+const SESSION_HOLDS = 'protocol/client/locks/session-holds.ts';
 const SESSION = 'protocol/client/session/session.ts';
 
 const HOLDER_MUTATIONS: readonly Mutation[] = [

@@ -3,7 +3,7 @@
  * takes effect once the nodes have applied it. While a change is in flight, either the old or the new permissions can
  * apply.
  */
-import type { Permission } from '../../../protocol/rights.js';
+import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
 import { InvariantViolation } from '../promise.js';
 
 /** A user's permissions, starting at one log index of the coordination group. */

@@ -5,10 +5,15 @@ import { decodeEntry } from '../../../node/services/entry.js';
 import type { GroupMachine } from '../../../node/services/group-machine.js';
 import type { Outcome } from '../../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../../node/services/machines.js';
-import { decode } from '../../../protocol/codec.js';
-import type { Envelope } from '../../../protocol/envelope.js';
-import { COORDINATION_GROUP } from '../../../protocol/groups.js';
-import { type ArgumentOf, findOperation, type OperationName, type ResultOf } from '../../../protocol/operations.js';
+import { decode } from '../../../protocol/encoding/codec.js';
+import {
+  type ArgumentOf,
+  findOperation,
+  type OperationName,
+  type ResultOf,
+} from '../../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import type { Envelope } from '../../../protocol/wire/envelope.js';
 import type { CommittedEntry } from '../shadow.js';
 
 /** Log entries with a lower kind number belong to the Raft core. */

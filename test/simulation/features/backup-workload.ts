@@ -3,12 +3,12 @@
  * it.
  */
 import { LastBackup } from '../../../node/services/last-backup.js';
-import { BackupWriter, RECORD_KIND } from '../../../protocol/backup.js';
-import { listUsers } from '../../../protocol/client/listings.js';
+import { BackupWriter, RECORD_KIND } from '../../../protocol/backup/backup-format.js';
+import { listUsers } from '../../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { decode, encode } from '../../../protocol/codec.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { CallChecker } from '../calls.js';
 import { ALLOWED_ERRORS } from '../fair.js';
 import { InvariantViolation } from '../promise.js';

@@ -1,6 +1,6 @@
 /** Workload that issues bursts of enqueues, which the client library batches, to a queue that is often nearly full. */
 import type { Cluster } from '../../../protocol/client/types.js';
-import { decode } from '../../../protocol/codec.js';
+import { decode } from '../../../protocol/encoding/codec.js';
 import type { CallChecker } from '../calls.js';
 import type { ClientWorkload } from '../workload.js';
 import { checkEnqueues, type EnqueueCall } from './batch-check.js';

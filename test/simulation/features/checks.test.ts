@@ -1,9 +1,9 @@
 /** Tests that each feature check accepts a correct history and rejects a history that violates its guarantee. */
 import { expect } from 'chai';
 import type { JobNews } from '../../../protocol/client/types.js';
-import { encode } from '../../../protocol/codec.js';
-import type { Permission } from '../../../protocol/rights.js';
-import { ACK_STATUS } from '../../../protocol/services/queues.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
+import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
 import { checkAccessAttempt } from './access-check.js';
 import type { CompletedCommand, LogPoint } from './answers.js';
 import { checkRestoredPrefix } from './backup-check.js';

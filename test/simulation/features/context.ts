@@ -1,7 +1,7 @@
 /** Services that the feature workloads share: checked calls, simulated sleeps, and access to the committed log. */
 import type { MachineLimits } from '../../../node/services/machines.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { routeQueue } from '../../../protocol/groups.js';
+import { routeQueue } from '../../../protocol/schema/routing.js';
 import { CallChecker } from '../calls.js';
 import type { SimulatedCluster } from '../cluster.js';
 import type { Dice, SeedConfig } from '../swarm.js';

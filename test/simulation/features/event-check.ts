@@ -4,7 +4,7 @@
  */
 
 import type { JobNews, JobReport } from '../../../protocol/client/types.js';
-import { decode } from '../../../protocol/codec.js';
+import { decode } from '../../../protocol/encoding/codec.js';
 import { EARLY_MS_MAX } from '../date-watch.js';
 import { InvariantViolation } from '../promise.js';
 import type { CompletedCommand, LogPoint } from './answers.js';

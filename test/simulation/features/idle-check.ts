@@ -4,9 +4,9 @@
  * directly.
  */
 import type { Cluster } from '../../../protocol/client/types.js';
-import { decode, encode } from '../../../protocol/codec.js';
-import { routeQueue } from '../../../protocol/groups.js';
-import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../../protocol/operations.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../../protocol/schema/operations.js';
+import { routeQueue } from '../../../protocol/schema/routing.js';
 import type { SimulatedCluster } from '../cluster.js';
 import { EARLY_MS_MAX } from '../date-watch.js';
 import { InvariantViolation } from '../promise.js';

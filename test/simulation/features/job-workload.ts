@@ -4,7 +4,7 @@
  */
 import type { Cluster, JobNews, Message, Task } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { MESSAGE_STATES } from '../../../protocol/services/queues.js';
+import { MESSAGE_STATES } from '../../../protocol/schema/services/queues.js';
 import type { CallChecker } from '../calls.js';
 import { InvariantViolation } from '../promise.js';
 import type { ClientWorkload } from '../workload.js';

@@ -2,8 +2,8 @@
  * Checks purges and redrives, and that the handler of a removed job does not overlap the next job of its message group.
  */
 import type { GroupMachine } from '../../../node/services/group-machine.js';
-import { decode, encode } from '../../../protocol/codec.js';
-import { OPERATIONS, type ResultOf } from '../../../protocol/operations.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import { OPERATIONS, type ResultOf } from '../../../protocol/schema/operations.js';
 import { InvariantViolation } from '../promise.js';
 import type { CompletedCommand, LogPoint, ReplayVisitor } from './answers.js';
 import { extractCompletions } from './group-check.js';

@@ -3,8 +3,8 @@
  */
 import { RULES_V4 } from '../../../node/services/rules.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { decode, encode } from '../../../protocol/codec.js';
-import { type ArgumentOf, OPERATIONS } from '../../../protocol/operations.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';
 import type { CallChecker } from '../calls.js';
 import { EARLY_MS_MAX } from '../date-watch.js';
 import { SKEW_MS_MAX } from '../mischief-dates.js';

@@ -4,12 +4,12 @@
  */
 import type { Node } from '../../../node/node.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { decode } from '../../../protocol/codec.js';
-import type { ClientIdentity } from '../../../protocol/env.js';
-import { COORDINATION_GROUP } from '../../../protocol/groups.js';
-import type { Permission } from '../../../protocol/rights.js';
-import { hashSecret } from '../../../protocol/secret.js';
-import { packPermissions, unpackPermissions } from '../../../protocol/services/users.js';
+import { decode } from '../../../protocol/encoding/codec.js';
+import type { ClientIdentity } from '../../../protocol/platform/env.js';
+import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { packPermissions, unpackPermissions } from '../../../protocol/schema/services/users.js';
+import { hashSecret } from '../../../protocol/secrets/secret.js';
 import type { CallChecker } from '../calls.js';
 import { InvariantViolation } from '../promise.js';
 import type { ClientWorkload } from '../workload.js';

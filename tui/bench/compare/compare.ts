@@ -1,6 +1,6 @@
 /** `bench compare`: runs the same load on Concord and on other servers on this machine, in interleaved runs. */
 import { ConcordError } from '../../../protocol/errors.js';
-import type { NodeState } from '../../../protocol/node-state.js';
+import type { NodeState } from '../../../protocol/schema/node-state.js';
 import type { BenchReporter } from '../figures.js';
 import type { LoadRequest } from '../load.js';
 import { runLoadProcess } from '../load.js';

@@ -4,8 +4,8 @@ import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, 
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseAddress } from '../../../protocol/address.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { parseAddress } from '../../../protocol/platform/address.js';
 import { findFreeAddresses } from '../../cluster/ports.js';
 import { pollUntil } from '../../control-flow.js';
 import type { NodeLayout, ServerLaunchSpec } from './servers.js';

@@ -1,6 +1,6 @@
 /** The servers that `bench compare` measures alongside Concord, and the settings with which their nodes start. */
 import { randomBytes } from 'node:crypto';
-import { parseAddress } from '../../../protocol/address.js';
+import { parseAddress } from '../../../protocol/platform/address.js';
 
 export type OtherServerId = 'etcd' | 'rabbitmq' | 'redis' | 'zookeeper';
 

@@ -1,8 +1,8 @@
 /** The interface and shared helpers of the drivers that write to the comparison servers. */
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseAddress } from '../../../protocol/address.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { parseAddress } from '../../../protocol/platform/address.js';
 import type { Deferred } from '../../control-flow.js';
 
 /** A connection that repeatedly writes the same value. Several writes can be in flight. */

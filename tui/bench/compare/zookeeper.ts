@@ -1,7 +1,7 @@
 /** Writes to ZooKeeper as its `zookeeper.jute` defines: big-endian, with length-prefixed frames, strings and bytes. */
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { parseAddress } from '../../../protocol/address.js';
+import { parseAddress } from '../../../protocol/platform/address.js';
 import { ZOOKEEPER_SESSION_TIMEOUT_MS } from './servers.js';
 import {
   connectionError,

@@ -1,0 +1,91 @@
+/**
+ * The validator's fast path: scans the MessagePack bytes of an argument without decoding or allocating. It does not
+ * evaluate every kind of field, so a false result only means that the slow path must decide.
+ */
+import type { Field } from '../../protocol/encoding/fields.js';
+import { ignoreFieldError, MsgpackReader } from '../../protocol/encoding/reader.js';
+
+/** Skips the next value, and returns true if it is certainly valid. */
+type ValueScanner = () => boolean;
+
+const reader = new MsgpackReader('the argument');
+
+/** Returns a predicate that is true only for bodies that pass the field's `check` and are within its bounds. */
+export function compileFastValidator(field: Field<unknown>): (body: Buffer) => boolean {
+  const scan = compileScanner(field);
+  return (body) => {
+    try {
+      reader.open(body);
+      if (!scan()) return false;
+      reader.end();
+      return true;
+    } catch (error) {
+      return ignoreFieldError(error) ?? false;
+    }
+  };
+}
+
+function compileScanner({ shape, bound, hasExtraRules }: Field<unknown>): ValueScanner {
+  if (shape === undefined || hasExtraRules) return () => false;
+  const range = bound?.kind === 'range' ? bound : undefined;
+  switch (shape.kind) {
+    case 'integer':
+      return integerScanner(Math.max(shape.min, range?.min ?? 0), Math.min(shape.max, range?.max ?? shape.max));
+    case 'flag':
+      return () => skipTag('flag');
+    case 'text':
+      // A UTF-16 code unit takes one to three bytes in UTF-8.
+      return sizedScanner('text', Math.max(0, 3 * (range?.min ?? 0) - 2), Math.min(shape.max, range?.max ?? shape.max));
+    case 'bytes': {
+      const min = bound?.kind === 'value' && bound.decoded_max > 0 ? bound.decoded_max + 1 : shape.min;
+      return sizedScanner('bytes', min ?? 0, shape.max);
+    }
+    case 'orNull': {
+      const scan = compileScanner(shape.field);
+      return () => skipTag('nil') || scan();
+    }
+    case 'list':
+      return listScanner(compileScanner(shape.item), shape.max);
+    case 'tuple':
+      return tupleScanner(shape.items.map(compileScanner));
+    default:
+      return () => false;
+  }
+}
+
+function skipTag(kind: 'flag' | 'nil'): boolean {
+  if (reader.peek() !== kind) return false;
+  reader.skip(1);
+  return true;
+}
+
+function integerScanner(min: number, max: number): ValueScanner {
+  return () => {
+    const value = reader.number();
+    return value >= min && value <= max && Number.isSafeInteger(value);
+  };
+}
+
+function sizedScanner(kind: 'text' | 'bytes', min: number, max: number): ValueScanner {
+  return () => {
+    const length = reader.length(kind);
+    if (length < min || length > max) return false;
+    reader.skip(length);
+    return true;
+  };
+}
+
+function listScanner(scanItem: ValueScanner, max: number): ValueScanner {
+  return () => {
+    for (let remaining = reader.arrayLength(max); remaining > 0; remaining--) if (!scanItem()) return false;
+    return true;
+  };
+}
+
+function tupleScanner(items: readonly ValueScanner[]): ValueScanner {
+  return () => {
+    if (reader.length('array') !== items.length) return false;
+    for (let i = 0; i < items.length; i++) if (!(items[i] as ValueScanner)()) return false;
+    return true;
+  };
+}

@@ -1,0 +1,37 @@
+/** Provides a client's two caches: the remote cache on the nodes, and the near cache in the application. */
+import type { ClientService, ClusterConnection } from '../session/connection.js';
+import { LocalNearCache } from './near-cache.js';
+import { RemoteCache } from './remote-cache.js';
+import type { Cache, NearCache, NearCacheOptions } from './types.js';
+
+export class CacheService implements ClientService {
+  readonly #connection: ClusterConnection;
+  readonly #remote: RemoteCache<unknown>;
+  #near: LocalNearCache<unknown> | undefined;
+
+  constructor(connection: ClusterConnection) {
+    this.#connection = connection;
+    this.#remote = new RemoteCache(connection, () => this.#ensureNear().copyingReads);
+    connection.watch(this);
+  }
+
+  cache<T>(): Cache<T> {
+    return this.#remote as Cache<unknown> as Cache<T>;
+  }
+
+  near<T>(options?: NearCacheOptions): NearCache<T> {
+    const near = this.#ensureNear(options);
+    if (options !== undefined) near.resize(options);
+    return near as NearCache<unknown> as NearCache<T>;
+  }
+
+  async onClosing(): Promise<void> {
+    this.#remote.closing();
+    await this.#near?.close();
+  }
+
+  #ensureNear(options?: NearCacheOptions): LocalNearCache<unknown> {
+    this.#near ??= new LocalNearCache(this.#connection, this.#remote, options);
+    return this.#near;
+  }
+}

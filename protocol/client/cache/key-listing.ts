@@ -1,0 +1,110 @@
+/** Lists a cluster's cache keys in sorted order, by merging the paged listings of all shards. */
+
+import { isUnavailable } from '../../errors.js';
+import { LIMITS } from '../../limits.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
+import { CACHE_SERVICE } from '../../schema/services/cache.js';
+import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseValue } from '../session/results.js';
+import { CACHE_OPTIONS } from './options.js';
+import type { KeysOptions } from './types.js';
+
+type KeyPage = ResultOf<'line.keys'>;
+
+const PAGE_SIZE = CACHE_SERVICE.limits.lines_per_command_max.value;
+
+/** Lists the keys that start with `prefix`. `filterExisting` queries the caches for which keys have a value. */
+export async function* listKeys(
+  connection: ClusterConnection,
+  prefix: string,
+  rawOptions: KeysOptions | undefined,
+  filterExisting: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
+): AsyncGenerator<string, void, undefined> {
+  const { after = '', onUnavailable, ...options } = checkOptions(CACHE_OPTIONS.keys.check(rawOptions));
+  for (const text of [prefix, after])
+    if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
+      throwInvalid(
+        `the key prefix and \`after\` must be strings of at most ${LIMITS.name_length_max} characters, got ${describeValue(text)}`,
+      );
+  if (onUnavailable !== undefined && typeof onUnavailable !== 'function')
+    throwInvalid(`\`onUnavailable\` must be a function, got ${describeValue(onUnavailable)}`);
+  connection.checkCall(options);
+  const incompleteShards = new Set<string>();
+  /** Returns undefined if the shard is unavailable and the caller allows a partial listing. */
+  async function skipIfUnavailable<T>(group: string, attempt: Promise<T>): Promise<T | undefined> {
+    try {
+      return await attempt;
+    } catch (error) {
+      if (onUnavailable === undefined || !isUnavailable(error)) throw error;
+      if (!incompleteShards.has(group)) onUnavailable(group, error);
+      incompleteShards.add(group);
+      return undefined;
+    }
+  }
+  async function* listShardKeys(group: string): AsyncGenerator<string, void, undefined> {
+    for (let cursor = after; ; ) {
+      const argument: ArgumentOf<'line.keys'> = [prefix, cursor, PAGE_SIZE];
+      const page =
+        (await skipIfUnavailable(
+          group,
+          connection.readAt({ group, name: '' }, 'line.keys', argument, options, responseValue<KeyPage>),
+        )) ?? [];
+      const lastRow = page.at(-1);
+      if (lastRow === undefined) return;
+      const ownedKeys = page.flatMap(([key, exists]) => (exists === null ? [key] : []));
+      // Only the cache that owns a key knows if it has a value. If that cache is down, every page would time out.
+      const existing =
+        ownedKeys.length === 0 || incompleteShards.has(group)
+          ? undefined
+          : await skipIfUnavailable(group, filterExisting(ownedKeys));
+      for (const [key, exists] of page) if (exists === true || existing?.has(key)) yield key;
+      [cursor] = lastRow;
+    }
+  }
+  yield* mergeSorted(
+    allGroupNames(connection.links.shards)
+      .filter((group) => group !== COORDINATION_GROUP)
+      .map(listShardKeys),
+  );
+}
+
+async function* mergeSorted(
+  lists: readonly AsyncGenerator<string, void, undefined>[],
+): AsyncGenerator<string, void, undefined> {
+  const heads = await Promise.all(lists.map(async (list) => ({ list, next: await list.next() })));
+  for (;;) {
+    let smallest: (typeof heads)[number] | undefined;
+    for (const head of heads)
+      if (head.next.done !== true && (smallest === undefined || head.next.value < (smallest.next.value as string)))
+        smallest = head;
+    if (smallest === undefined) return;
+    yield smallest.next.value as string;
+    smallest.next = await smallest.list.next();
+  }
+}
+
+const KEY_CONCURRENCY = 256;
+
+/**
+ * Calls `action` for each item with bounded concurrency, so that each call's timeout starts when it is sent. Rejects
+ * with the first failure: calls in flight continue, and no others start.
+ */
+export async function forEachConcurrent<I>(
+  items: Iterable<I>,
+  action: (item: I) => Promise<unknown>,
+  concurrency = KEY_CONCURRENCY,
+): Promise<void> {
+  const all = [...items];
+  let next = 0;
+  const runWorker = async () => {
+    try {
+      while (next < all.length) await action(all[next++] as I);
+    } catch (error) {
+      next = all.length;
+      throw error;
+    }
+  };
+  await Promise.all(Array.from({ length: Math.min(concurrency, all.length) }, runWorker));
+}

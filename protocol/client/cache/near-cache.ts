@@ -1,0 +1,298 @@
+/**
+ * The near cache keeps read-only copies of keys in the application's process, so a hit is a Map lookup. Writes go to a
+ * node's cache, which first invalidates the copy here.
+ */
+
+import { types } from 'node:util';
+import type { CacheLine, LineRecord } from '../../coherence/cache-line.js';
+import { decodeCacheValue } from '../../coherence/wire.js';
+import { ConcordError } from '../../errors.js';
+import { type HeapTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { CACHE_CLIENT_PREFIX, type LineState } from '../../schema/services/cache.js';
+import { cancelledError, onAbort } from '../session/abort.js';
+import {
+  checkFunction,
+  checkName,
+  checkOptions,
+  deriveClientId,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
+import { createRejecter } from '../session/async-stack.js';
+import { abandonedQueryError } from '../session/call-errors.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallOptions } from '../session/types.js';
+import { CacheHost, type HostHandlers } from './host.js';
+import { forEachConcurrent } from './key-listing.js';
+import { CACHE_OPTIONS } from './options.js';
+import { checkKeys, type NearReads, type RemoteCache } from './remote-cache.js';
+import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, WriteResult } from './types.js';
+
+const DEFAULT_LINES = 10_000;
+const DEFAULT_BYTES = 64 << 20;
+const LISTENERS_MAX = 1024;
+
+/** Maximum reads in flight for one `getMany`. The other keys are queued, so their timeouts do not start yet. */
+const READS_IN_FLIGHT_MAX = 512;
+/** Stored in place of a cache line's decoded value if readers cannot safely share that value. */
+const UNSHARED = Symbol('unshared');
+
+class PendingRead implements HeapTimer {
+  at_ms = 0;
+  slot = UNSET_SLOT;
+  skipsGrace = false;
+  readonly key: string;
+  readonly fire: () => void;
+  resolve: (value: unknown) => void = () => {};
+  reject: (error: ConcordError) => void = () => {};
+
+  constructor(key: string, onTimeout: () => void) {
+    this.key = key;
+    this.fire = onTimeout;
+  }
+}
+
+export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead> {
+  readonly #connection: ClusterConnection;
+  readonly #host: CacheHost<PendingRead>;
+  readonly #remote: RemoteCache<T>;
+  readonly #pendingReads = new Set<PendingRead>();
+  readonly #listeners = new Set<(key: string) => void>();
+  /** The reads that `cluster.cache()` uses. Each returns a private copy of the value, not the shared frozen object. */
+  readonly copyingReads: NearReads<T> = {
+    get: async <V extends T = T>(key: string, options?: CallOptions) =>
+      decodeRecord(this.#host.tryHit(key)?.safe ?? (await this.#load(key, options))) as V | undefined,
+    entry: (key, options) => this.#entry(key, options, decodeRecord),
+    getMany: (keys, options) => this.#getMany(keys, (key) => this.copyingReads.get(key, options)),
+    onInvalidate: (listener) => this.onInvalidate(listener),
+  };
+
+  /** `remote` is shared with `cache()`, so that updates through both are batched together. */
+  constructor(connection: ClusterConnection, remote: RemoteCache<T>, options: NearCacheOptions | undefined) {
+    const { env, links, settings } = connection;
+    const { lines = DEFAULT_LINES, bytes = DEFAULT_BYTES } = parseSizeLimits(options);
+    this.#connection = connection;
+    this.#remote = remote;
+    this.#host = new CacheHost(
+      {
+        clientId: deriveClientId(CACHE_CLIENT_PREFIX.near, settings.clientId),
+        // Use the cluster's full name, so that a different cluster with the same short name is rejected.
+        cluster: links.buildHello('').cluster,
+        // Use both lists: the configured addresses may be the only route to the cluster, or may be obsolete by now.
+        nodes: () => [...settings.nodes, ...links.members.map(({ address }) => address)],
+        lines_max: lines,
+        bytes_max: bytes,
+        policy: 'lru',
+        canOwn: false,
+        flush_ms: 0,
+      },
+      env,
+      this,
+    );
+  }
+
+  peek<V extends T = T>(key: string): V | undefined {
+    const line = this.#host.tryHit(key);
+    return line === undefined ? undefined : (sharedValueOf(line) as V | undefined);
+  }
+
+  get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
+    const line = this.#host.tryHit(key);
+    if (line !== undefined && options === undefined) return Promise.resolve(sharedValueOf(line) as V | undefined);
+    if (options?.node || options?.fence !== undefined) return this.#remote.get<V>(key, options);
+    return this.#loadValue<V>(key, options);
+  }
+
+  async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
+    if (options?.node || options?.fence !== undefined) return this.#remote.entry<V>(key, options);
+    return this.#entry<V>(key, options, (record) => deepFreeze(decodeRecord(record)));
+  }
+
+  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
+    return this.#remote.set(key, value, options);
+  }
+
+  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
+    return this.#remote.cas(key, expected, value, options);
+  }
+
+  update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
+    return this.#remote.update<V>(key, change, options);
+  }
+
+  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
+    return this.#remote.delete(key, options);
+  }
+
+  getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
+    return this.#getMany(keys, (key) => this.get<V>(key, options));
+  }
+
+  async #getMany<V extends T>(
+    keys: Iterable<string>,
+    get: (key: string) => Promise<V | undefined>,
+  ): Promise<Map<string, V>> {
+    const uniqueKeys = [...new Set(checkKeys(keys))];
+    const loaded = new Map<string, V | undefined>();
+    const changed = new Set<string>();
+    const listener = (key: string) => {
+      if (loaded.has(key)) changed.add(key);
+    };
+    this.#listeners.add(listener);
+    const load = async (key: string) => loaded.set(key, await get(key));
+    await forEachConcurrent(uniqueKeys, load, READS_IN_FLIGHT_MAX).finally(() => this.#listeners.delete(listener));
+    // Some keys changed while others were being read. Notify the listeners once the caller has the values.
+    for (const key of changed) this.onLineDropped(key);
+    const values = new Map<string, V>();
+    for (const key of uniqueKeys) {
+      const value = loaded.get(key);
+      if (value !== undefined) values.set(key, value);
+    }
+    return values;
+  }
+
+  setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
+    return this.#remote.setMany(entries, options);
+  }
+
+  deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<void> {
+    return this.#remote.deleteMany(keys, options);
+  }
+
+  keys(prefix?: string, options?: KeysOptions): AsyncIterable<string> {
+    return this.#remote.keys(prefix, options);
+  }
+
+  onInvalidate(listener: (key: string) => void): () => void {
+    checkFunction('the listener', listener);
+    if (this.#listeners.size >= LISTENERS_MAX)
+      throw new RangeError(`cannot add an onInvalidate listener: the maximum is ${LISTENERS_MAX} per client`);
+    // Wrap the listener, so that the same function can be registered twice.
+    const wrapper = (key: string) => listener(key);
+    this.#listeners.add(wrapper);
+    return () => this.#listeners.delete(wrapper);
+  }
+
+  /** Limits that are omitted from the options keep their current values. */
+  resize(options: NearCacheOptions | undefined): void {
+    const { lines, bytes } = parseSizeLimits(options);
+    this.#host.withController((controller, now_ms) => controller.resize(lines ?? controller.lines_max, now_ms, bytes));
+  }
+
+  close(): Promise<void> {
+    this.#listeners.clear();
+    return new Promise((resolve) => this.#host.close(resolve));
+  }
+
+  onResult(pending: PendingRead, record: LineRecord, _state?: LineState): void {
+    if (this.#removePending(pending)) pending.resolve(record);
+  }
+
+  /** Never called, because only writes can conflict and a near cache performs none. */
+  onConflict(): void {}
+
+  onError(pending: PendingRead, error: ConcordError): void {
+    if (!this.#pendingReads.has(pending)) return;
+    // The cache's session expired, so retry the read in the next session.
+    if (error.code === 'RETRY') this.#host.read(pending.key, pending);
+    else if (this.#removePending(pending)) pending.reject(error);
+  }
+
+  onLineDropped(key: string): void {
+    // Run after any promise that was just resolved with the old value, or the application would keep that value.
+    for (const listener of this.#listeners)
+      this.#host.alarms.defer(() => {
+        if (this.#listeners.has(listener)) listener(key);
+      });
+  }
+
+  async #entry<V>(
+    key: string,
+    options: CallOptions | undefined,
+    decode: (record: LineRecord) => unknown,
+  ): Promise<CacheEntry<V> | undefined> {
+    const line = this.#host.tryHit(key);
+    const record = line?.safe ?? (await this.#load(key, options));
+    if (record.value === null) return undefined;
+    const source = line === undefined ? 'miss' : 'hit';
+    return { value: decode(record) as V, version: record.version, state: 'S', source, node: '' };
+  }
+
+  /** Handles a cache miss. The `await` keeps the caller in the stack trace of an error. */
+  async #loadValue<V>(key: string, options: CallOptions | undefined): Promise<V | undefined> {
+    return deepFreeze(decodeRecord(await this.#load(key, options))) as V | undefined;
+  }
+
+  async #load(key: string, options: CallOptions | undefined): Promise<LineRecord> {
+    checkName('the key', key);
+    const { timeout_ms, signal } = this.#connection.checkCall(CACHE_OPTIONS.get.check(options));
+    if (signal?.aborted === true) throw cancelledError('the call was cancelled before it was sent');
+    const fail = (error: ConcordError) => {
+      if (this.#removePending(pending)) pending.reject(error);
+    };
+    const pending = new PendingRead(key, () => {
+      const timeout = {
+        code: 'DEADLINE',
+        message: `the near cache could not load key ${key} within ${timeout_ms} ms`,
+        details: {},
+      } as const;
+      const { code, message, details } = this.#host.obstacleTo(key) ?? timeout;
+      fail(new ConcordError(code, message, { details }));
+    });
+    const loaded = new Promise<unknown>((resolve) => {
+      pending.resolve = resolve;
+      pending.reject = createRejecter(resolve);
+    });
+    this.#pendingReads.add(pending);
+    this.#host.alarms.set(pending, timeout_ms);
+    const unlisten = onAbort(signal, () => fail(abandonedQueryError('CANCELLED', true)));
+    this.#host.read(key, pending);
+    try {
+      return (await loaded) as LineRecord;
+    } finally {
+      unlisten();
+    }
+  }
+
+  /** Removes a pending read and clears its timeout. Returns false if the read was no longer pending. */
+  #removePending(pending: PendingRead): boolean {
+    this.#host.alarms.clear(pending);
+    return this.#pendingReads.delete(pending);
+  }
+}
+
+function parseSizeLimits(options: NearCacheOptions | undefined) {
+  const { lines, bytes } = checkOptions(CACHE_OPTIONS.nearCache.check(options));
+  const sizes = { lines, bytes };
+  for (const [name, size] of Object.entries(sizes))
+    if (size !== undefined && !(Number.isSafeInteger(size) && size > 0))
+      throwInvalid(`\`${name}\` must be a positive integer, got ${describeValue(size)}`);
+  return sizes;
+}
+
+/** Returns a cache line's value, which is decoded once and shared by all readers unless it has mutable parts. */
+function sharedValueOf(line: CacheLine): unknown {
+  if (line.decodedFrom !== line.safe) {
+    const value = deepFreeze(decodeRecord(line.safe));
+    line.decoded = hasMutableParts(value) ? UNSHARED : value;
+    line.decodedFrom = line.safe;
+  }
+  return line.decoded === UNSHARED ? deepFreeze(decodeRecord(line.safe)) : line.decoded;
+}
+
+function decodeRecord({ value }: LineRecord): unknown {
+  return decodeCacheValue(value);
+}
+
+/** Freezing does not protect a Date or a Map: a reader could still change it for all other readers. */
+function hasMutableParts(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
+  return types.isDate(value) || types.isMap(value) || Object.values(value).some(hasMutableParts);
+}
+
+/** Freezes a value recursively, so that no reader can change it for others. Buffers cannot be frozen. */
+function deepFreeze(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return value;
+  for (const child of Object.values(value)) deepFreeze(child);
+  return Object.freeze(value);
+}

@@ -1,0 +1,97 @@
+/** Subscribes a cache to one shard's recalls. After one request, the leader pushes recalls on the same connection. */
+
+import { decodeRecallNotice, LINE_OPERATIONS, type RecallNotice } from '../../coherence/wire.js';
+import { encode } from '../../encoding/codec.js';
+import { ConcordError } from '../../errors.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
+import type { Link } from '../links/link.js';
+import { type Queries, Query } from '../session/query.js';
+import { decodeReply } from '../session/retry-policy.js';
+
+const SUBSCRIBE_TIMEOUT_MS = 2000;
+
+export class RecallWatch {
+  readonly #group: string;
+  readonly #queries: Queries;
+  readonly #onRecalls: (recalls: RecallNotice) => void;
+  readonly #retryTimer = new CallbackTimer(() => this.ensureSubscribed());
+  #session = 0;
+  /** The link to the leader that pushes recalls, and its epoch. Undefined while no subscription is confirmed. */
+  #link: Link | undefined;
+  #epoch = 0;
+  #isSubscribing = false;
+
+  constructor(group: string, queries: Queries, onRecalls: (recalls: RecallNotice) => void) {
+    this.#group = group;
+    this.#queries = queries;
+    this.#onRecalls = onRecalls;
+  }
+
+  start(session: number): void {
+    this.#session = session;
+    this.#link = undefined;
+    this.ensureSubscribed();
+  }
+
+  /** Invalidates the subscription if it used `link`, because the latest recalls may have been lost. */
+  onLinkDown(link: Link): void {
+    if (link === this.#link) this.#link = undefined;
+  }
+
+  ensureSubscribed(): void {
+    const { links, timers } = this.#queries;
+    if (this.#isSubscribing || this.#session === 0) return;
+    if (
+      this.#link !== undefined &&
+      links.leaderLink(this.#group) === this.#link &&
+      links.epoch(this.#group) === this.#epoch
+    )
+      return;
+    timers.clear(this.#retryTimer);
+    this.#isSubscribing = true;
+    const session = this.#session;
+    const epoch = links.epoch(this.#group);
+    const onFailure = () => {
+      this.#isSubscribing = false;
+      timers.set(this.#retryTimer, SUBSCRIBE_TIMEOUT_MS / 10);
+    };
+    new Query(
+      this.#queries,
+      {
+        node: '',
+        group: this.#group,
+        needsLeader: true,
+        follow: true,
+        hasEffect: false,
+        buildMessage: (correlation, deadline_ms) => ({
+          kind: 'read',
+          correlation,
+          deadline_ms,
+          group: this.#group,
+          name: '',
+          fence: '',
+          operation: LINE_OPERATIONS.watch,
+          body: encode([session]),
+        }),
+        onResponse: (response, link) => {
+          const value = response.kind === 'reply' ? decodeReply(response, link.node) : undefined;
+          if (value === undefined || value instanceof ConcordError) return onFailure();
+          this.#isSubscribing = false;
+          this.#link = link;
+          this.#epoch = epoch;
+          if (session === this.#session) this.#onRecalls(decodeRecallNotice(value));
+          // A new session began while the request was in flight, so subscribe again.
+          else this.#link = undefined;
+          this.ensureSubscribed();
+        },
+        onFailure,
+      },
+      SUBSCRIBE_TIMEOUT_MS,
+    );
+  }
+
+  stop(): void {
+    this.#session = 0;
+    this.#queries.timers.clear(this.#retryTimer);
+  }
+}

@@ -1,0 +1,309 @@
+/** Implements `cluster.cache()`, which sends each call to the cache of one node. */
+
+import type { WriteCondition } from '../../coherence/cache-line.js';
+import { decodeCacheValue, encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { routeOperation } from '../../schema/routing.js';
+import {
+  checkFunction,
+  checkName,
+  checkOptions,
+  describeValue,
+  type ResolvedOptions,
+  throwInvalid,
+  toVersionCondition,
+} from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { OptionNames } from '../session/option-names.js';
+import type { QuerySpec } from '../session/query.js';
+import { encodeRequestBody } from '../session/request-body.js';
+import { fullResponse, responseValue } from '../session/results.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
+import { forEachConcurrent, listKeys } from './key-listing.js';
+import { KeyProbe } from './key-probe.js';
+import { CACHE_OPTIONS } from './options.js';
+import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, WriteResult } from './types.js';
+import { type StoredValue, UpdateBatcher, type UpdateTarget } from './update-batcher.js';
+
+/** The near cache's read methods, which `cluster.cache()` uses while it has `onInvalidate` listeners. */
+export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
+
+export class RemoteCache<T> implements Cache<T> {
+  readonly #connection: ClusterConnection;
+  readonly #near: () => NearReads<T>;
+  readonly #updates: UpdateBatcher;
+  /** A random ID with which node caches deduplicate this client's writes. 0 before the first write. */
+  #writerId = 0;
+  #lastSequence = 0;
+  /** Sequence numbers of the writes that have no response yet, in ascending order. */
+  readonly #pendingWrites = new Set<number>();
+  #listenerCount = 0;
+
+  constructor(connection: ClusterConnection, near: () => NearReads<T>) {
+    this.#connection = connection;
+    this.#near = near;
+    this.#updates = new UpdateBatcher(connection, (key, durability) => this.#createUpdateTarget(key, durability));
+  }
+
+  async get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
+    if (this.#usesNearCache(options)) return this.#near().get<V>(key, options);
+    return (await this.entry<V>(key, options))?.value;
+  }
+
+  async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
+    if (this.#usesNearCache(options)) return this.#near().entry<V>(key, options);
+    checkName('the key', key);
+    return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options))));
+  }
+
+  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
+    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.set, options);
+  }
+
+  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
+    const condition = (): WriteCondition => ['value', expected === undefined ? null : encodeCacheValue(expected)];
+    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.cas, options, condition);
+  }
+
+  async update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
+    checkFunction('the second argument of update()', change);
+    checkName('the key', key);
+    const resolved = this.#connection.checkCall(CACHE_OPTIONS.update.check(options));
+    const { durability, expire_ms } = parseWriteOptions(options);
+    return (await this.#updates.run(key, durability, { change, expire_ms, options: resolved })) as V;
+  }
+
+  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
+    return this.#write(key, () => null, CACHE_OPTIONS.delete, options);
+  }
+
+  async getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
+    if (this.#usesNearCache(options)) return this.#near().getMany<V>(keys, options);
+    const values = new Map<string, V>();
+    await forEachConcurrent(new Set(checkKeys(keys)), async (key) => {
+      const value = await this.get<V>(key, options);
+      if (value !== undefined) values.set(key, value);
+    });
+    return values;
+  }
+
+  async setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
+    if (!isIterableObject(entries))
+      throwInvalid(
+        `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${describeValue(entries)}`,
+      );
+    await forEachConcurrent(new Map(entries), ([key, value]) => this.set(key, value, options));
+  }
+
+  async deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<void> {
+    await forEachConcurrent(new Set(checkKeys(keys)), (key) => this.delete(key, options));
+  }
+
+  keys(prefix = '', options?: KeysOptions): AsyncIterable<string> {
+    const probe = new KeyProbe(this.#connection, (key, resolved, flags) => this.#readAtNode(key, resolved, flags));
+    // The probe needs no fencing token, because the shard checked the token when it listed the keys.
+    const filterExisting = (keys: readonly string[]) => probe.filterExisting(keys, this.#connection.checkCall(options));
+    return listKeys(this.#connection, prefix, options, filterExisting);
+  }
+
+  onInvalidate(listener: (key: string) => void): () => void {
+    const stop = this.#near().onInvalidate(listener);
+    let isRemoved = false;
+    this.#listenerCount++;
+    return () => {
+      if (!isRemoved) this.#listenerCount--;
+      isRemoved = true;
+      stop();
+    };
+  }
+
+  closing(): void {
+    this.#updates.close();
+  }
+
+  /** Invalidation listeners only work for keys that the client holds, so reads then go through the near cache. */
+  #usesNearCache(options: CallOptions | undefined): boolean {
+    return this.#listenerCount > 0 && !options?.node && options?.fence === undefined;
+  }
+
+  /** If `condition` is set, it replaces the `ifVersion` option. */
+  async #write(
+    key: string,
+    value: () => Buffer | null,
+    names: OptionNames,
+    options: WriteOptions | undefined,
+    condition?: () => WriteCondition,
+  ): Promise<WriteResult> {
+    checkName('the key', key);
+    const resolved = this.#connection.checkCall(names.check(options));
+    const { durability, expire_ms = 0 } = parseWriteOptions(options);
+    const change: ArgumentOf<'line.write'> = [
+      value(),
+      expire_ms,
+      condition?.() ?? toVersionCondition(options?.ifVersion),
+    ];
+    try {
+      return decodeWriteResult(await this.#send(key, 'line.write', change, durability, resolved));
+    } catch (error) {
+      throw withDecodedValue(error);
+    }
+  }
+
+  #read(key: string, resolved: ResolvedOptions): Promise<CallResponse> {
+    // A fenced read goes through the Raft log, because only a log entry can make the shard reject older tokens later.
+    if (resolved.fence === '') return this.#readAtNode(key, resolved, 0);
+    return this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(resolved), fullResponse);
+  }
+
+  #readAtNode(key: string, resolved: ResolvedOptions, flags: number): Promise<CallResponse> {
+    return this.#connection.query(
+      resolved,
+      { hasEffect: false, responseKind: 'reply', group: '' },
+      (correlation, deadline_ms) => ({ kind: 'cache_read', correlation, deadline_ms, key, flags }),
+      fullResponse,
+    );
+  }
+
+  #send<N extends 'line.write' | 'line.update'>(
+    key: string,
+    name: N,
+    change: ArgumentOf<N>,
+    durability: Durability,
+    resolved: ResolvedOptions,
+  ): Promise<CallResponse> {
+    if (durability === 'quorum' || resolved.fence !== '')
+      return this.#connection.runAt(this.#shardFor(key), name, change, toCallOptions(resolved), fullResponse);
+    return this.#writeInMemory(key, encodeRequestBody(name, 'command', change), resolved);
+  }
+
+  #createUpdateTarget(key: string, durability: Durability): UpdateTarget {
+    const connection = this.#connection;
+    return {
+      read: async (resolved) => {
+        connection.checkCall(undefined);
+        return decodeRead(await this.#read(key, resolved));
+      },
+      write: async (value, version, expire_ms, resolved) => {
+        connection.checkCall(undefined);
+        const write = (ttl_ms: number, remaining: ResolvedOptions) =>
+          this.#send(key, 'line.write', [value, ttl_ms, ['version', version]], durability, remaining);
+        // A key that does not exist has no expiry to keep.
+        if (expire_ms !== undefined || version === 0) return write(expire_ms ?? 0, resolved);
+        const deadline_ms = connection.timers.now() + resolved.timeout_ms;
+        try {
+          return await this.#send(key, 'line.update', [value, version], durability, resolved);
+        } catch (error) {
+          // Release 0.2.0 has no `line.update`, and its node cache rejects that operation's argument as INVALID.
+          if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
+        }
+        const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.timers.now()) });
+        return write(await this.#timeLeft(key, remaining), remaining());
+      },
+    };
+  }
+
+  /** Returns the time until the key expires, in ms, or 0 if it never expires. */
+  async #timeLeft(key: string, resolved: () => ResolvedOptions): Promise<number> {
+    const options = () => toCallOptions({ ...resolved(), onReceipt: undefined });
+    // A read through the Raft log makes the owning cache flush, so that the shard has the key's current expiry.
+    await this.#connection.runAt(this.#shardFor(key), 'line.read', [], options(), fullResponse);
+    const line = await this.#connection.readAt(
+      this.#shardFor(key),
+      'line.find',
+      [],
+      options(),
+      responseValue<ResultOf<'line.find'>>,
+    );
+    const [, , , , , , , left_ms = 0] = line ?? [];
+    return left_ms;
+  }
+
+  /** Writes through a node's cache. A retry goes only to the same node process, which deduplicates the write. */
+  #writeInMemory(key: string, change: Buffer, resolved: ResolvedOptions): Promise<CallResponse> {
+    const { random } = this.#connection;
+    this.#writerId ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
+    const number = ++this.#lastSequence;
+    this.#pendingWrites.add(number);
+    const kind = { hasEffect: true, atMostOnce: true, responseKind: 'reply', group: '' } as const;
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
+      kind: 'cache_write',
+      correlation,
+      deadline_ms,
+      cache: 0,
+      session: this.#writerId,
+      number,
+      confirmed: this.#confirmedSequence(),
+      key,
+      change,
+    });
+    return this.#connection
+      .query(resolved, kind, message, fullResponse)
+      .finally(() => this.#pendingWrites.delete(number));
+  }
+
+  /** The highest sequence number up to which no write will be retried. */
+  #confirmedSequence(): number {
+    const [oldest = this.#lastSequence + 1] = this.#pendingWrites;
+    return oldest - 1;
+  }
+
+  #shardFor(key: string) {
+    return routeOperation('line.write', key, this.#connection.links.shards);
+  }
+}
+
+/** Rejects a string, which would otherwise be iterated as characters. @throws ConcordError INVALID */
+export function checkKeys(keys: Iterable<string>): Iterable<string> {
+  return isIterableObject(keys)
+    ? keys
+    : throwInvalid(`\`keys\` must be an array or other iterable of strings, got ${describeValue(keys)}`);
+}
+
+function isIterableObject(value: unknown): boolean {
+  return typeof value === 'object' && value !== null && Symbol.iterator in value;
+}
+
+function parseWriteOptions(options: WriteOptions | undefined): {
+  durability: Durability;
+  expire_ms: number | undefined;
+} {
+  const { durability = 'memory', expire_ms: rawExpiry } = checkOptions(options);
+  if (durability !== 'memory' && durability !== 'quorum')
+    throwInvalid(`\`durability\` must be "memory" or "quorum", got ${describeValue(durability)}`);
+  const expire_ms = rawExpiry ?? undefined;
+  if (expire_ms !== undefined && (!Number.isSafeInteger(expire_ms) || expire_ms < 0))
+    throwInvalid(`\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${describeValue(expire_ms)}`);
+  return { durability, expire_ms };
+}
+
+function toCallOptions({ timeout_ms, signal, node, fence, onReceipt, tracer }: ResolvedOptions): CallOptions {
+  return { timeout_ms, signal, node, fence: fence || undefined, onReceipt, trace: tracer as unknown } as CallOptions;
+}
+
+function decodeRead({ value: reply, node }: CallResponse): StoredValue {
+  const [value, version] = Array.isArray(reply) ? (reply as unknown[]) : [];
+  if (value === null) return { value, version: 0 };
+  if (Buffer.isBuffer(value) && typeof version === 'number') return { value, version };
+  throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
+}
+
+function decodeEntry<V>(response: CallResponse): CacheEntry<V> | undefined {
+  const { value, version } = decodeRead(response);
+  if (value === null) return undefined;
+  const [, , state = 'I', source = 'miss'] = response.value as [
+    Buffer,
+    number,
+    CacheEntry<V>['state']?,
+    CacheEntry<V>['source']?,
+  ];
+  return { value: decodeCacheValue(value) as V, version, state, source, node: response.node };
+}
+
+/** Decodes the response to a cache write. A shard returns only the version; a node's cache also returns the state. */
+function decodeWriteResult({ value, node }: CallResponse): WriteResult {
+  const [version, state] = Array.isArray(value) ? (value as [unknown, WriteResult['state'] | undefined]) : [];
+  if (typeof version === 'number')
+    return { version, state: state ?? 'I', durability: state === undefined ? 'quorum' : 'memory' };
+  throw new ConcordError('INTERNAL', `node ${node} sent a response to a cache write without a version`);
+}

@@ -1,0 +1,164 @@
+/**
+ * Appends to files. The nodes can append less than one chunk on their own. For more data, the client reads the file's
+ * last chunk and uploads it again, followed by the new bytes.
+ */
+import { ConcordError } from '../../errors.js';
+import { Backoff } from '../links/backoff.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
+import { CHUNK_BYTES, readFirstChunk } from './chunks.js';
+import { ConcurrencyLimiter } from './concurrency-limiter.js';
+import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
+import { type FileCatalog, type FileRow, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
+import { ResumableSha256 } from './resumable-sha256.js';
+import type { StoredFile } from './types.js';
+import { createResumableHasher, type FileHasher, FileUpload } from './upload.js';
+
+/** Backoff between attempts to append to a file that other clients are also writing. */
+const BACKOFF_MIN_MS = 5;
+const BACKOFF_MAX_MS = 500;
+
+/** The file before an append: the hashes of its full chunks, the bytes after them, and the hash of the full chunks. */
+interface AppendBase {
+  readonly hashes: readonly Buffer[];
+  readonly tail: Buffer;
+  readonly hasher: FileHasher;
+}
+
+/** An append that lost a race with another client. Its bytes are on the nodes in `hashes`, starting at `offset`. */
+interface ConflictedAppend {
+  readonly hashes: readonly Buffer[];
+  readonly offset: number;
+  readonly error: ConcordError;
+}
+
+export class FileAppender {
+  readonly #connection: ClusterConnection;
+  readonly #nodes: () => ChunkClient;
+  readonly #catalog: FileCatalog;
+  /** One limiter per path, so that this client's appends to the same file run one at a time. */
+  readonly #limiters = new Map<string, ConcurrencyLimiter>();
+
+  constructor(connection: ClusterConnection, nodes: () => ChunkClient, catalog: FileCatalog) {
+    this.#connection = connection;
+    this.#nodes = nodes;
+    this.#catalog = catalog;
+  }
+
+  async append(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
+    const { first, remaining } = await readFirstChunk(pieces, write.resolved.signal);
+    const isShort = first.length > 0 && first.length < CHUNK_BYTES;
+    const stored = isShort ? await this.#runExclusive(write, () => this.#appendOnNodes(write, first)) : null;
+    return stored ?? (await this.#appendByUpload(write, prepend(first, remaining)));
+  }
+
+  async #runExclusive<T>({ path, resolved }: FileWrite, work: () => Promise<T>): Promise<T> {
+    const limiter = this.#limiters.get(path) ?? new ConcurrencyLimiter(1);
+    this.#limiters.set(path, limiter);
+    try {
+      return await limiter.run(work, resolved.signal);
+    } finally {
+      if (limiter.isIdle) this.#limiters.delete(path);
+    }
+  }
+
+  /** Has the nodes append, so that only the new bytes are transferred. Returns null if the nodes cannot do that. */
+  async #appendOnNodes(write: FileWrite, data: Buffer): Promise<StoredFile | null> {
+    const { path, copies, resolved, total, options } = write;
+    const backOff = this.#createBackoff(resolved);
+    let restages = 0;
+    for (let minVersion = 0; ; await backOff()) {
+      const appended = await this.#nodes().append(path, data, minVersion, copies, resolved);
+      if (appended === null) return null;
+      const [version, root, size, sha256, state, ...fileCopies] = appended;
+      if (minVersion === 0) options.onProgress?.({ bytes: data.length, total });
+      try {
+        return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, version);
+      } catch (error) {
+        // On CONFLICT, another client appended first through a different node. Retry after that client's bytes.
+        const isConflict = error instanceof ConcordError && error.code === 'CONFLICT';
+        const isStale =
+          error instanceof ConcordError && error.code === 'RESTAGE' && ++restages < REPLICATE_ATTEMPTS_MAX;
+        if (!isConflict && !isStale) throw error;
+        minVersion = Math.max(minVersion, Number(error.details['version'] ?? 0));
+      }
+    }
+  }
+
+  /** Uploads the file's last chunk again, followed by the new bytes. */
+  async #appendByUpload(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
+    const { options, total } = write;
+    const first = await this.#uploadAndCommit(write, pieces, (bytes) => options.onProgress?.({ bytes, total }));
+    if ('path' in first) return first;
+    // All new bytes are on the nodes by now, so the retry does not block other appends for long.
+    return this.#runExclusive(write, () => this.#retryAfterConflict(write, first));
+  }
+
+  /** Reads the uploaded bytes back from the nodes, and appends them to the current end of the file. */
+  async #retryAfterConflict(write: FileWrite, conflict: ConflictedAppend): Promise<StoredFile> {
+    const { timers } = this.#connection;
+    const { resolved } = write;
+    const backOff = this.#createBackoff(resolved);
+    const deadline_ms = timers.now() + resolved.timeout_ms;
+    for (let last = conflict; ; await backOff()) {
+      const next = await this.#uploadAndCommit(write, this.#readBack(last, resolved), () => {});
+      if ('path' in next) return next;
+      if (timers.now() > deadline_ms) throw next.error;
+      last = next;
+    }
+  }
+
+  async #uploadAndCommit(
+    write: FileWrite,
+    pieces: AsyncIterable<unknown>,
+    onProgress: (bytes: number) => void,
+  ): Promise<StoredFile | ConflictedAppend> {
+    const { path, resolved, options } = write;
+    const row = await this.#catalog.find(path, 0, options);
+    const [version = 0] = row ?? [];
+    const { hashes, tail, hasher } = await this.#readBase(row, resolved);
+    // The upload starts with the file's existing tail, which does not count as progress.
+    const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tail.length));
+    const staged = await new FileUpload(this.#nodes(), resolved, hasher, hashes, onSent).send(prepend(tail, pieces));
+    try {
+      return await this.#catalog.commit(write, staged, version);
+    } catch (error) {
+      if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
+      return { hashes: staged.hashes.slice(hashes.length), offset: tail.length, error };
+    }
+  }
+
+  #createBackoff({ signal }: ChunkOptions): () => Promise<void> {
+    const { timers, random } = this.#connection;
+    const backoff = new Backoff(random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    return () => abortableSleep(timers, backoff.next(), signal);
+  }
+
+  async #readBase(row: FileRow | undefined, resolved: ChunkOptions): Promise<AppendBase> {
+    const nodes = this.#nodes();
+    const all = row === undefined ? [] : await fetchChunkHashes(nodes, row, resolved);
+    const [, , size = 0, , state = null] = row ?? [];
+    const hashes = all.slice(0, Math.floor(size / CHUNK_BYTES));
+    const [last] = all.slice(hashes.length);
+    const tail = last === undefined ? Buffer.alloc(0) : (await fetchChunk(nodes, last, resolved)).bytes;
+
+    if (state !== null)
+      return { hashes, tail, hasher: createResumableHasher(new ResumableSha256(state, hashes.length * CHUNK_BYTES)) };
+    const hasher = createResumableHasher();
+    for await (const { bytes } of fetchChunks(nodes, hashes, resolved)) hasher.add(bytes);
+    return { hashes, tail, hasher };
+  }
+
+  async *#readBack({ hashes, offset }: ConflictedAppend, resolved: ChunkOptions): AsyncGenerator<Buffer> {
+    let skipBytes = offset;
+    for await (const { bytes } of fetchChunks(this.#nodes(), hashes, resolved)) {
+      yield bytes.subarray(skipBytes);
+      skipBytes = 0;
+    }
+  }
+}
+
+async function* prepend(first: Buffer, rest: AsyncIterable<unknown>): AsyncGenerator<unknown> {
+  yield first;
+  yield* rest;
+}

@@ -1,0 +1,265 @@
+/** Reads and writes file chunks over separate connections, so that session keepalives never wait behind file data. */
+
+import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
+import type { Env } from '../../platform/env.js';
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { FILE_SERVICE } from '../../schema/services/files.js';
+import { Backoff } from '../links/backoff.js';
+import { onAbort } from '../session/abort.js';
+import type { ResolvedOptions } from '../session/arguments.js';
+import { abandonedQueryError } from '../session/call-errors.js';
+import { Queries, type QuerySpec } from '../session/query.js';
+import { type QueryKind, runQuery } from '../session/run-query.js';
+import type { CallResponse } from '../session/types.js';
+import { ConcurrencyLimiter } from './concurrency-limiter.js';
+
+/** Minimum timeout of a chunk transfer, and idle seconds before a link is dropped. Both allow for slow networks. */
+const TRANSFER_TIMEOUT_MS_MIN = 60_000;
+const IDLE_SECONDS_MAX = 10;
+/** Timeout for each node when all nodes are queried for whether they have a chunk. */
+const PROBE_TIMEOUT_MS = 1000;
+
+/** Errors that can resolve once other nodes are available again. */
+const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
+  'TOO_FEW_COPIES',
+  'NO_COPY',
+  'STOPPING',
+  'UNREACHABLE',
+  'NO_LEADER',
+]);
+/** How often the nodes are notified that a chunk is still needed. They keep an unreferenced chunk for an hour. */
+const TOUCH_INTERVAL_MS = 20 * 60_000;
+/** Maximum chunk reads in flight across all files, so that each response arrives in time on a slow network. */
+const READS_IN_FLIGHT_MAX = 32;
+/** Maximum number of chunks to read ahead, for one file and across all files. */
+const READ_AHEAD_PER_FILE = 4;
+const READ_AHEAD_TOTAL = 64;
+const BACKOFF_MIN_MS = 25;
+const BACKOFF_MAX_MS = 1000;
+
+export type ChunkOptions = Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'>;
+
+/** The nodes that have all chunks of a file, and the cluster time from which they guarantee to retain them. */
+export type FileCopies = readonly [nodes: readonly string[], staged_at: number];
+
+/** The result of an append on the nodes: the version to replace, and the new version's fields for `file.put`. */
+export type StagedAppend = readonly [
+  version: number,
+  root: Buffer,
+  size: number,
+  sha256: Buffer | null,
+  state: Buffer | null,
+  ...FileCopies,
+];
+
+export class ChunkClient {
+  readonly #queries: Queries;
+  readonly #readLimiter = new ConcurrencyLimiter(READS_IN_FLIGHT_MAX);
+  #activeTransfers = 0;
+  #isClosed = false;
+
+  constructor(env: Env, settings: { readonly clientId: string; readonly cluster: string }, nodes: readonly string[]) {
+    this.#queries = new Queries(env, { ...settings, idleChecks_max: IDLE_SECONDS_MAX });
+    this.#queries.links.start(nodes);
+  }
+
+  /** Returns a connected node that is not in `excluded`, preferably `preferred`. Undefined if there is none. */
+  pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>): string | undefined {
+    const connected = this.#queries.links.all
+      .filter((link) => link.isUp && !excluded.has(link.node))
+      .map(({ node }) => node);
+    return connected.includes(preferred) ? preferred : connected[0];
+  }
+
+  /** Retries `run` with backoff while too few nodes are available, for up to `timeout_ms`. */
+  async withRetry<T>({ timeout_ms, signal }: ChunkOptions, run: () => Promise<T>): Promise<T> {
+    const deadline_ms = this.#queries.timers.now() + timeout_ms;
+    const backoff = new Backoff(this.#queries.random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    for (;;) {
+      try {
+        return await run();
+      } catch (error) {
+        if (
+          !(error instanceof ConcordError) ||
+          !RETRYABLE_CODES.has(error.code) ||
+          this.#queries.timers.now() >= deadline_ms
+        )
+          throw error;
+      }
+      await abortableSleep(this.#queries.timers, backoff.next(), signal);
+    }
+  }
+
+  /** @throws ConcordError UNREACHABLE, CANCELLED */
+  async waitForAnyNode(options: ChunkOptions): Promise<void> {
+    await this.#request({ ...options, node: '' }, IDEMPOTENT, (correlation) => ({
+      kind: 'chunks_have',
+      correlation,
+      hashes: [],
+    }));
+  }
+
+  /** True if two nodes have the chunk, so that it survives the loss of one. In a single-node cluster, one suffices. */
+  isReplicated(hash: Buffer, signal: AbortSignal | undefined): Promise<boolean> {
+    const connected = this.#queries.links.all.filter(({ isUp }) => isUp);
+    let needed = this.#queries.links.members.length === 1 ? 1 : 2;
+    let pending = connected.length;
+    if (pending < needed) return Promise.resolve(false);
+    return new Promise((resolve) => {
+      const onResponse = (has: boolean) => {
+        pending--;
+        if (has) needed--;
+        if (needed === 0 || pending < needed) resolve(needed === 0);
+      };
+      for (const { node } of connected)
+        this.#queryChunks(node, [hash], { timeout_ms: PROBE_TIMEOUT_MS, signal, node }).then(
+          ([, [has = false]]) => onResponse(has),
+          () => onResponse(false),
+        );
+    });
+  }
+
+  /** Has the nodes retain the chunks in `hashes`, including any added later, until the returned function is called. */
+  retain(hashes: readonly Buffer[], signal: AbortSignal): () => void {
+    const touchTimer = new CallbackTimer(() => {
+      void this.#touch(hashes, signal);
+      this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
+    });
+    this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
+    this.#activeTransfers++;
+    let isReleased = false;
+    return () => {
+      if (!isReleased) this.#activeTransfers--;
+      isReleased = true;
+      this.#queries.timers.clear(touchTimer);
+    };
+  }
+
+  /** The number of chunks that one download can currently read ahead. */
+  get readAhead(): number {
+    return Math.max(
+      1,
+      Math.min(READ_AHEAD_PER_FILE, Math.floor(READ_AHEAD_TOTAL / Math.max(1, this.#activeTransfers))),
+    );
+  }
+
+  async #touch(hashes: readonly Buffer[], signal: AbortSignal): Promise<void> {
+    const { value: batchSize } = FILE_SERVICE.limits.hashes_per_message_max;
+    for (const { node } of this.#queries.links.all.filter(({ isUp }) => isUp))
+      for (let i = 0; i < hashes.length; i += batchSize)
+        await this.#queryChunks(node, hashes.slice(i, i + batchSize), {
+          timeout_ms: TRANSFER_TIMEOUT_MS_MIN,
+          signal,
+          node,
+        }).catch(() => {});
+  }
+
+  #queryChunks(
+    node: string,
+    hashes: readonly Buffer[],
+    options: ChunkOptions,
+  ): Promise<readonly [number, readonly boolean[]]> {
+    return this.#requestAt(node, options, (correlation) => ({ kind: 'chunks_have', correlation, hashes: [...hashes] }));
+  }
+
+  /** Stores a chunk on `node`, which copies it to a second node. @throws ConcordError, UNREACHABLE on disconnect */
+  async write(node: string, hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
+    await this.#requestAt(node, forTransfer(options), (correlation) => ({
+      kind: 'chunk_write',
+      correlation,
+      hash,
+      data,
+      spread: true,
+    }));
+  }
+
+  /** Reads a chunk from `options.node`, or from any node if that is empty. @throws ConcordError NO_COPY */
+  read(hash: Buffer, options: ChunkOptions): Promise<CallResponse> {
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+      ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
+    const send = () => this.#request(forTransfer(options), IDEMPOTENT, message);
+    return this.withRetry(options, () => this.#readLimiter.run(send, options.signal));
+  }
+
+  /** Copies all chunks of a file to a majority or to all nodes. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
+  async replicate(root: Buffer, size: number, wanted: 'quorum' | 'all', options: ChunkOptions): Promise<FileCopies> {
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+      ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
+    const { value } = await this.withRetry(options, () => this.#request(forTransfer(options), IDEMPOTENT, message));
+    return value as FileCopies;
+  }
+
+  /**
+   * Has the nodes append bytes to a file. Returns null if a node would need the whole file for that, or runs an earlier
+   * release. Clients send appends to the coordination group's leader, so that they do not race. `least` is the newest
+   * version that the caller knows of.
+   * @throws ConcordError TOO_FEW_COPIES, NO_COPY, TOO_BIG
+   */
+  async append(
+    path: string,
+    data: Buffer,
+    least: number,
+    wanted: 'quorum' | 'all',
+    options: ChunkOptions,
+  ): Promise<StagedAppend | null> {
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+      ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
+    const send = () => {
+      const { node = '' } =
+        this.#queries.links.get(options.node) ?? this.#queries.links.leaderLink(COORDINATION_GROUP) ?? {};
+      return this.#request({ ...forTransfer(options), node }, IDEMPOTENT, message);
+    };
+    try {
+      return (await this.withRetry(options, send)).value as StagedAppend | null;
+    } catch (error) {
+      if (isUnknownCommand(error)) return null;
+      throw error;
+    }
+  }
+
+  async #requestAt<T>(node: string, options: ChunkOptions, message: QuerySpec['buildMessage']): Promise<T> {
+    // Marked as having an effect, so that a disconnect fails the request and the caller chooses the next node.
+    const kind = { hasEffect: true, responseKind: 'answer', group: '' } as const;
+    return (await this.#request({ ...options, node }, kind, message)).value as T;
+  }
+
+  /** Sends a request to `node`, and fails if it is not connected. If `node` is empty, any node can respond. */
+  #request(
+    { timeout_ms, signal, node, tracer }: ChunkOptions,
+    kind: QueryKind,
+    message: QuerySpec['buildMessage'],
+  ): Promise<CallResponse> {
+    // The client may have closed during the backoff before this retry, in which case no response would ever arrive.
+    if (this.#isClosed) return Promise.reject(abandonedQueryError('CLOSED', true));
+    const options = { timeout_ms, signal, node, fence: '', onReceipt: undefined, tracer };
+    return runQuery(this.#queries, options, kind, node === '', message);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#queries.abandonAll();
+    this.#queries.stop();
+  }
+}
+
+/** Resolves after `ms`, or as soon as `signal` is aborted. */
+export function abortableSleep(alarms: TimerHeap, ms: number, signal: AbortSignal | undefined): Promise<void> {
+  if (signal?.aborted === true) return Promise.resolve();
+  return new Promise((resolve) => {
+    const end = () => {
+      unlisten();
+      timer.cancel();
+      resolve();
+    };
+    const timer = alarms.setStrict(ms, end);
+    const unlisten = onAbort(signal, end);
+  });
+}
+
+/** The kind of a request that is safe to retry on one node after another. */
+const IDEMPOTENT = { hasEffect: false, responseKind: 'answer', group: '' } as const;
+
+function forTransfer(options: ChunkOptions): ChunkOptions {
+  return { ...options, timeout_ms: Math.max(options.timeout_ms, TRANSFER_TIMEOUT_MS_MIN) };
+}

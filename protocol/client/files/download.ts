@@ -1,0 +1,97 @@
+/** Downloads a file as a stream of verified chunks, reading ahead of the application. */
+import { Readable } from 'node:stream';
+import { ConcordError } from '../../errors.js';
+import { cancelledError, onAbort } from '../session/abort.js';
+import type { ChunkClient, ChunkOptions } from './chunk-client.js';
+import { CHUNK_BYTES, hashChunk, parseIndex } from './chunks.js';
+import type { FileRow } from './file-catalog.js';
+import type { FileInfo, FileStream } from './types.js';
+
+export interface FetchedChunk {
+  readonly bytes: Buffer;
+  readonly node: string;
+}
+
+export async function fetchChunk(nodes: ChunkClient, hash: Buffer, options: ChunkOptions): Promise<FetchedChunk> {
+  const { value, node } = await nodes.read(hash, options);
+  if (Buffer.isBuffer(value) && hashChunk(value).equals(hash)) return { bytes: value, node };
+  throw new ConcordError('NO_COPY', `node ${node} returned a corrupt file chunk: its checksum does not match`);
+}
+
+export async function fetchChunkHashes(
+  nodes: ChunkClient,
+  [, root, size]: FileRow,
+  options: ChunkOptions,
+): Promise<readonly Buffer[]> {
+  if (size === 0) return [];
+  if (size <= CHUNK_BYTES) return [root];
+  return parseIndex((await fetchChunk(nodes, root, options)).bytes, size);
+}
+
+/** Fetches the chunks with read-ahead, and yields them in order. */
+export async function* fetchChunks(
+  nodes: ChunkClient,
+  hashes: readonly Buffer[],
+  options: ChunkOptions,
+): AsyncGenerator<FetchedChunk, void, undefined> {
+  const inFlight: Promise<FetchedChunk>[] = [];
+  for (let next = 0; next < hashes.length || inFlight.length > 0; ) {
+    for (; inFlight.length < nodes.readAhead && next < hashes.length; next++) {
+      const chunk = fetchChunk(nodes, hashes[next] as Buffer, options);
+      // Prevent an unhandled rejection. The `await` below throws the first error, and later chunks are never awaited.
+      chunk.catch(() => {});
+      inFlight.push(chunk);
+    }
+    yield (await inFlight.shift()) as FetchedChunk;
+  }
+}
+
+export interface Download {
+  readonly file: FileInfo;
+  readonly chunks: AsyncIterator<FetchedChunk>;
+}
+
+export class ChunkStream extends Readable implements FileStream {
+  readonly file: Promise<FileInfo>;
+  readonly #download: Promise<Download>;
+  readonly #abortController = new AbortController();
+  readonly #unlisten: () => void;
+  #node = '';
+
+  /** `start` receives a signal that is aborted when the stream ends. */
+  constructor(start: (signal: AbortSignal) => Promise<Download>, signal: AbortSignal | undefined) {
+    super();
+    const cancel = () => this.destroy(cancelledError('the download was cancelled before the end of the file'));
+    this.#unlisten = onAbort(signal, cancel);
+    this.#download = start(this.#abortController.signal);
+    this.file = this.#download.then(({ file }) => file);
+    // The stream fails with the same error, so the caller need not handle a rejection of this promise.
+    this.file.catch(() => {});
+    if (signal?.aborted === true) cancel();
+  }
+
+  get node(): string {
+    return this.#node;
+  }
+
+  override _read(): void {
+    this.#nextChunk().then(
+      (bytes) => this.push(bytes),
+      (error: Error) => this.destroy(error),
+    );
+  }
+
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    this.#unlisten();
+    this.#abortController.abort();
+    done(error);
+  }
+
+  async #nextChunk(): Promise<Buffer | null> {
+    const { chunks } = await this.#download;
+    const { value, done } = await chunks.next();
+    if (done === true) return null;
+    this.#node = value.node;
+    return value.bytes;
+  }
+}

@@ -1,0 +1,125 @@
+/** Looks up files in the coordination group, and commits uploaded content there as a new file version. */
+
+import type { FieldValue } from '../../encoding/fields.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import type { ArgumentOf } from '../../schema/operations.js';
+import { COORDINATION_DESTINATION } from '../../schema/routing.js';
+import { type FILE_DESCRIPTION, FILE_SERVICE } from '../../schema/services/files.js';
+import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
+import type { ChunkClient, FileCopies } from './chunk-client.js';
+import type { StoredFile, TransferOptions } from './types.js';
+import type { StagedFile } from './upload.js';
+
+const { operations } = FILE_SERVICE;
+
+/** Maximum attempts to replicate a file's chunks if the commit rejects the copies as too old or too few. */
+export const REPLICATE_ATTEMPTS_MAX = 5;
+
+export type FileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
+export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
+
+export interface FileWrite {
+  readonly path: string;
+  readonly copies: 'quorum' | 'all';
+  readonly options: TransferOptions;
+  readonly resolved: ResolvedOptions;
+  /** The size of the source in bytes, or null if it is unknown. */
+  readonly total: number | null;
+  /** The content type and metadata, or undefined if the caller set neither. */
+  readonly description?: FileDescription | undefined;
+}
+
+export class FileCatalog {
+  readonly #connection: ClusterConnection;
+  readonly #nodes: () => ChunkClient;
+  /** True once the cluster has responded to a file query, which proves that its release supports files. */
+  isSupported = false;
+
+  constructor(connection: ClusterConnection, nodes: () => ChunkClient) {
+    this.#connection = connection;
+    this.#nodes = nodes;
+  }
+
+  async find(path: string, version: number, options: CallOptions): Promise<FileRow | undefined> {
+    const row = await this.#connection.readAt(
+      COORDINATION_DESTINATION,
+      'file.find',
+      [path, version],
+      options,
+      ({ value }) => operations['file.find'].result.check(value),
+    );
+    this.isSupported = true;
+    return row ?? undefined;
+  }
+
+  /** Finds a file version with its content type and metadata. Both are empty if the nodes run an earlier release. */
+  async findWithDescription(
+    path: string,
+    version: number,
+    options: CallOptions,
+  ): Promise<readonly [FileRow, FileDescription] | undefined> {
+    const { result } = operations['file.look'];
+    try {
+      const found = await this.#connection.readAt(
+        COORDINATION_DESTINATION,
+        'file.look',
+        [path, version],
+        options,
+        ({ value }) => result.check(value),
+      );
+      this.isSupported = true;
+      return found ?? undefined;
+    } catch (error) {
+      if (!isUnknownCommand(error)) throw error;
+      const row = await this.find(path, version, options);
+      return row && [row, ['', []]];
+    }
+  }
+
+  /** Replicates the chunks to enough nodes, and then creates the file version. @throws ConcordError CONFLICT */
+  async commit(
+    write: FileWrite,
+    staged: Omit<StagedFile, 'hashes'>,
+    ifVersion: number | undefined,
+  ): Promise<StoredFile> {
+    for (let attempt = 1; ; attempt++) {
+      const { copies, resolved } = write;
+      const fileCopies = await this.#nodes().replicate(staged.root, staged.size, copies, { ...resolved, node: '' });
+      try {
+        return await this.put(write, staged, fileCopies, ifVersion);
+      } catch (error) {
+        if (!(error instanceof ConcordError) || error.code !== 'RESTAGE' || attempt === REPLICATE_ATTEMPTS_MAX)
+          throw error;
+      }
+    }
+  }
+
+  /** @throws ConcordError CONFLICT, RESTAGE */
+  async put(
+    { path, options, description }: FileWrite,
+    { root, size, sha256, state }: Omit<StagedFile, 'hashes'>,
+    [nodes, staged_at]: FileCopies,
+    ifVersion: number | undefined,
+  ): Promise<StoredFile> {
+    const condition = toVersionCondition(ifVersion);
+    const file: ArgumentOf<'file.put'> = [path, root, size, sha256, state, staged_at, [...nodes], condition];
+    const decode = ({ value }: CallResponse) => decodeFileVersion(value);
+    const version = await (description === undefined
+      ? this.#connection.run('file.put', file, options, decode)
+      : this.#connection.run('file.describe', [file, description], options, decode));
+    const hash = (sha256 ?? root).toString('hex');
+    return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };
+  }
+
+  membersExcept(nodes: readonly string[]): string[] {
+    const ids = this.#connection.links.members.map(({ id }) => id);
+    return ids.filter((id) => !nodes.includes(id)).sort();
+  }
+}
+
+export function decodeFileVersion(value: unknown): number {
+  const [version] = operations['file.put'].result.check(value);
+  return version;
+}

@@ -1,0 +1,49 @@
+/** Starts the keepalive thread, a worker thread that all clients of this process share. */
+import { URL } from 'node:url';
+import { Worker } from 'node:worker_threads';
+import { machineUptimeMs } from '../../platform/clock.js';
+import type { KeepaliveThread } from './renewer.js';
+import type { KeepaliveMessage } from './thread-program.js';
+import { PROGRAM } from './thread-source.js';
+
+const { emitWarning } = process;
+
+/** undefined until the thread is needed. null if it could not be started or has failed. */
+let thread: Worker | null | undefined;
+let clientCount = 0;
+
+/** Returns a new client's handle to the keepalive thread. The thread starts when a session first needs renewal. */
+export function createKeepaliveHandle(): KeepaliveThread {
+  const clientNumber = ++clientCount;
+  return {
+    now: machineUptimeMs,
+    keep(session) {
+      if (thread === undefined) thread = startThread();
+      thread?.postMessage([clientNumber, session] satisfies KeepaliveMessage);
+    },
+  };
+}
+
+/** The keepalive thread needs neither the application's Node.js options nor its environment variables. */
+function startThread(): Worker | null {
+  try {
+    const url = new URL(`data:text/javascript,${encodeURIComponent(PROGRAM)}`);
+    const worker = new Worker(url, { name: 'concord', execArgv: [], env: {} });
+    worker.on('error', (error) => {
+      thread = null;
+      warnUnavailable(error);
+    });
+    // The keepalive thread must not keep the process alive.
+    worker.unref();
+    return worker;
+  } catch (error) {
+    warnUnavailable(error as Error);
+    return null;
+  }
+}
+
+function warnUnavailable({ message }: Error): void {
+  const warning =
+    'the keepalive thread is unavailable, so blocking the event loop for longer than `ttl_ms` expires the session';
+  emitWarning(`${warning} (${message})`, { type: 'ConcordWarning' });
+}

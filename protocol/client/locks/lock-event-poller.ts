@@ -1,0 +1,79 @@
+/** Long-polls the cluster for events on the session's locks that the client did not cause, such as revocations. */
+import { CallbackTimer } from '../../platform/timer-heap.js';
+import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../schema/services/locks.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallResponse } from '../session/types.js';
+import type { LockEvent } from './types.js';
+
+const POLL_WAIT_MS = 60_000;
+/** The client never times out a poll, because waiting is free and another poll would have to follow. */
+const POLL_TIMEOUT_MS = 2 ** 31 - 1;
+const RETRY_DELAY_MS = 1000;
+
+const EVENT_KINDS: ReadonlyMap<number, keyof typeof LOCK_EVENT_KINDS> = new Map(
+  Object.entries(LOCK_EVENT_KINDS).map(([kind, code]) => [code, kind as keyof typeof LOCK_EVENT_KINDS]),
+);
+
+export class LockEventPoller {
+  readonly #connection: ClusterConnection;
+  readonly #shouldPoll: () => boolean;
+  readonly #onEvent: (event: LockEvent) => void;
+  readonly #onForbidden: (owner: number, name: string, token: number) => void;
+  readonly #retryTimer = new CallbackTimer(() => this.start());
+  #isPolling = false;
+  /** The sequence number of the latest lock event in this session. */
+  #lastSeq = 0;
+
+  constructor(
+    connection: ClusterConnection,
+    shouldPoll: () => boolean,
+    onEvent: (event: LockEvent) => void,
+    onForbidden: (owner: number, name: string, token: number) => void,
+  ) {
+    this.#onForbidden = onForbidden;
+    this.#connection = connection;
+    this.#shouldPoll = shouldPoll;
+    this.#onEvent = onEvent;
+  }
+
+  /** Starts a poll, unless one is in flight or no lock or permit is held or requested. */
+  start(): void {
+    if (this.#isPolling || !this.#shouldPoll()) return;
+    this.#isPolling = true;
+    this.#connection.timers.clear(this.#retryTimer);
+    this.#poll().then(
+      () => {
+        this.#isPolling = false;
+        this.start();
+      },
+      () => {
+        this.#isPolling = false;
+        if (this.#shouldPoll()) this.#connection.timers.set(this.#retryTimer, RETRY_DELAY_MS);
+      },
+    );
+  }
+
+  /** Called when the session ends, because the next session numbers its events from 1 again. */
+  reset(): void {
+    this.#lastSeq = 0;
+    this.#connection.timers.clear(this.#retryTimer);
+  }
+
+  #poll(): Promise<void> {
+    const argument: [number, number] = [this.#lastSeq, POLL_WAIT_MS];
+    // Process the events synchronously, because later responses may carry new grants that the events do not apply to.
+    const onResponse = (response: CallResponse) => this.#dispatchEvents(response.value);
+    return this.#connection.run('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, { mustRun: true });
+  }
+
+  #dispatchEvents(rows: unknown): void {
+    for (const row of Array.isArray(rows) ? rows : []) {
+      const [seq, code, owner, lock, token, ms] = row as [number, number, number, string, number, number];
+      if (seq <= this.#lastSeq) continue;
+      this.#lastSeq = seq;
+      if (code === PERMISSION_LOST_EVENT) this.#onForbidden(owner, lock, token);
+      const kind = EVENT_KINDS.get(code);
+      if (kind !== undefined) this.#onEvent({ kind, lock, token, owner, ms });
+    }
+  }
+}

@@ -1,0 +1,98 @@
+/** Implements `Lock`, the application's handle to an acquired lock. */
+import { formatFence } from '../../schema/fence.js';
+import type { LockMode } from '../../schema/services/locks.js';
+import { checkOptions, tryAsync } from '../session/arguments.js';
+import type { CallOptions } from '../session/types.js';
+import { HoldState } from './hold-state.js';
+import { LOCK_OPTIONS } from './options.js';
+import type { HoldHandle } from './session-holds.js';
+import type { Lock } from './types.js';
+
+/** An owner's hold on one lock, as last reported by the cluster. All of the owner's handles to the lock share it. */
+export interface LockHold {
+  readonly name: string;
+  readonly handles: LockHandle[];
+  mode: LockMode;
+  token: number;
+}
+
+export interface LockHandleOwner {
+  readonly owner: number;
+  checkLease(): void;
+  register(handle: LockHandle): void;
+  unregister(handle: LockHandle): void;
+  release(handle: LockHandle, options: CallOptions | undefined): Promise<void>;
+  convert(handle: LockHandle, mode: LockMode, options: CallOptions & { readonly wait_ms?: number }): Promise<void>;
+  sendRelease(handle: LockHandle): void;
+}
+
+/** Each acquisition of a lock, including a reentrant one, has its own handle. */
+export class LockHandle implements Lock, HoldHandle {
+  hold: LockHold;
+  readonly holdState: HoldState;
+  /** The token at the time of the grant. An event with a lower token is about an earlier hold of the same lock. */
+  readonly grantedToken: number;
+  readonly #owner: LockHandleOwner;
+  #releasePromise: Promise<void> | undefined;
+
+  constructor(hold: LockHold, owner: LockHandleOwner) {
+    this.hold = hold;
+    this.grantedToken = hold.token;
+    this.holdState = new HoldState(`lock ${hold.name}`, () => owner.checkLease());
+    this.#owner = owner;
+  }
+
+  get owner(): number {
+    return this.#owner.owner;
+  }
+
+  get name(): string {
+    return this.hold.name;
+  }
+
+  get mode(): LockMode {
+    return this.hold.mode;
+  }
+
+  get token(): number {
+    return this.hold.token;
+  }
+
+  get fence(): string {
+    return formatFence({ lock: this.hold.name, token: this.hold.token });
+  }
+
+  get state(): Lock['state'] {
+    return this.holdState.state;
+  }
+
+  get signal(): AbortSignal {
+    return this.holdState.signal;
+  }
+
+  release(options?: CallOptions): Promise<void> {
+    if (this.state === 'released' && this.#releasePromise !== undefined) return this.#releasePromise;
+    this.#releasePromise = tryAsync(() => this.#owner.release(this, LOCK_OPTIONS.release.check(options)));
+    return this.#releasePromise;
+  }
+
+  convert(mode: LockMode, options?: CallOptions & { readonly wait_ms?: number }): Promise<void> {
+    return tryAsync(() => this.#owner.convert(this, mode, checkOptions(LOCK_OPTIONS.convert.check(options))));
+  }
+
+  register(): void {
+    this.#owner.register(this);
+  }
+
+  unregister(): void {
+    this.#owner.unregister(this);
+  }
+
+  sendRelease(): void {
+    this.#owner.sendRelease(this);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+}

@@ -1,0 +1,298 @@
+/** Implements `LockContext`: one lock owner's requests, its held locks, and its handling of lock events. */
+
+import { ConcordError } from '../../errors.js';
+import { LIMITS } from '../../limits.js';
+import type { ArgumentOf } from '../../schema/operations.js';
+import type { LockMode } from '../../schema/services/locks.js';
+import { LOCK_MODES, lockModeName } from '../../schema/services/locks.js';
+import {
+  checkDuration,
+  checkName,
+  checkOptions,
+  checkWait,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
+import { WAIT_MS } from './defaults.js';
+import { LockHandle, type LockHandleOwner, type LockHold } from './lock-handle.js';
+import { LOCK_OPTIONS } from './options.js';
+import type { SessionHolds } from './session-holds.js';
+import type { AcquireOptions, Lock, LockContext } from './types.js';
+
+/** The wire format stores a duration in 32 bits. */
+const DURATION_MS_MAX = 2 ** 32 - 1;
+
+const OWNER_REQUESTS_MAX = LIMITS.window_max;
+
+interface LockGrant {
+  readonly name: string;
+  readonly mode: LockMode;
+  readonly token: number;
+}
+
+export class ClientLockOwner implements LockContext, LockHandleOwner {
+  readonly owner: number;
+  readonly #sessionHolds: SessionHolds;
+  /** The owners that hold or are requesting a lock, by owner id. Only these can be affected by lock events. */
+  readonly #activeOwners: Map<number, ClientLockOwner>;
+  readonly #holds = new Map<string, LockHold>();
+  readonly #handles = new Set<LockHandle>();
+  #requestsInFlight = 0;
+  /** By lock, the token of a hold that ended during a request. The end of a grant can be reported before the grant. */
+  #revokedTokens: Map<string, number> | undefined;
+  /** The owner's age from the last DEADLOCK error, or 0. Reset once a later acquire succeeds and all is released. */
+  #birth = 0;
+  /** True from a DEADLOCK error until the next successful acquire. */
+  #isDeadlockRetry = false;
+
+  constructor(owner: number, sessionHolds: SessionHolds, activeOwners: Map<number, ClientLockOwner>) {
+    this.owner = owner;
+    this.#sessionHolds = sessionHolds;
+    this.#activeOwners = activeOwners;
+  }
+
+  get held(): readonly Lock[] {
+    this.checkLease();
+    return [...this.#handles];
+  }
+
+  async acquire(
+    locks: string | readonly (string | readonly [string, LockMode])[],
+    rawOptions?: AcquireOptions,
+  ): Promise<Lock[]> {
+    const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions));
+    const requested = parseLockList(locks, options.mode ?? 'x');
+    const wait_ms = checkWait(options.wait_ms, WAIT_MS);
+    const hold_ms = checkDuration('hold_ms', options.hold_ms, DURATION_MS_MAX);
+    const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
+    const note = options.note ?? '';
+    const buildArgument = (): ArgumentOf<'lock.acquire'> => {
+      return [this.owner, requested, wait_ms, hold_ms, delay_ms, this.#birth, note];
+    };
+    const handles = await this.#trackRequest(() =>
+      this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
+        accept: (response) => this.#acceptGrants(decodeGrants(response)),
+        discard: (response) => {
+          for (const grant of decodeGrants(response)) this.#releaseUnused(grant);
+        },
+      }),
+    );
+    this.#isDeadlockRetry = false;
+    return handles;
+  }
+
+  release(handle: LockHandle, options: CallOptions | undefined): Promise<void> {
+    return this.#sessionHolds.release(handle, 'lock.release', [this.owner, handle.name, 0, 1], options);
+  }
+
+  async convert(
+    handle: LockHandle,
+    mode: LockMode,
+    options: CallOptions & { readonly wait_ms?: number },
+  ): Promise<void> {
+    handle.holdState.assertHeld();
+    const { hold } = handle;
+    const previousMode = hold.mode;
+    const wait_ms = checkWait(options.wait_ms, WAIT_MS);
+    const buildArgument = (): ArgumentOf<'lock.convert'> => {
+      return [this.owner, hold.name, encodeMode(mode), wait_ms, this.#birth];
+    };
+    const onConverted = (response: CallResponse) => updateHold(hold, decodeGrant(response.value));
+    try {
+      if (LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) {
+        // Downgrade locally first: the cluster may admit other owners from now on, even if no response arrives.
+        hold.mode = mode;
+        await this.#trackRequest(() =>
+          this.#sessionHolds.runToCompletion('lock.convert', buildArgument(), options, onConverted),
+        );
+      } else {
+        const discard = (response: CallResponse) => this.#revertUpgrade(hold, decodeGrant(response.value));
+        await this.#trackRequest(() =>
+          this.#sessionHolds.acquire('lock.convert', buildArgument(), options, wait_ms, {
+            accept: onConverted,
+            discard,
+          }),
+        );
+      }
+    } catch (error) {
+      if (!(error instanceof ConcordError) || error.code !== 'NOT_HOLDER') {
+        // After a definite error, the lock still has its previous mode.
+        if (error instanceof ConcordError && error.definite && hold.mode === mode) hold.mode = previousMode;
+        throw error;
+      }
+      this.#sessionHolds.markLost(
+        [...hold.handles],
+        'convert() found that the cluster no longer lists this owner as a holder',
+      );
+    }
+    handle.holdState.assertHeld();
+  }
+
+  checkLease(): void {
+    this.#sessionHolds.checkLease();
+  }
+
+  register(handle: LockHandle): void {
+    const existing = this.#holds.get(handle.name);
+    if (existing === undefined) this.#holds.set(handle.name, handle.hold);
+    else handle.hold = existing;
+    handle.hold.handles.push(handle);
+    this.#handles.add(handle);
+    this.#sessionHolds.add(handle);
+    this.#activeOwners.set(this.owner, this);
+  }
+
+  unregister(handle: LockHandle): void {
+    this.#handles.delete(handle);
+    const { hold } = handle;
+    const index = hold.handles.indexOf(handle);
+    if (index >= 0) hold.handles.splice(index, 1);
+    if (hold.handles.length === 0 && this.#holds.get(hold.name) === hold) this.#holds.delete(hold.name);
+    this.#deactivateIfIdle();
+  }
+
+  sendRelease(handle: LockHandle): void {
+    this.#sessionHolds.sendInBackground('lock.release', [this.owner, handle.name, 0, 1]);
+  }
+
+  /** Handles the cluster's report that it has ended the hold with this token. */
+  onHoldEnded(name: string, token: number, reason: string): void {
+    if (this.#requestsInFlight > 0) {
+      this.#revokedTokens ??= new Map();
+      this.#revokedTokens.set(name, Math.max(token, this.#revokedTokens.get(name) ?? 0));
+    }
+    const hold = this.#holds.get(name);
+    if (hold === undefined) return;
+    // A later grant has a higher token and stays valid. A conversion raises the token of all handles of a hold.
+    const lostHandles = hold.handles.filter((handle) => token >= hold.token || token >= handle.grantedToken);
+    const isShared = hold.mode !== 'x';
+    this.#sessionHolds.markLost(lostHandles, reason);
+    // Shared holders have the same token, so a lost handle may belong to a later grant, which must be released.
+    if (isShared) for (const _ of lostHandles) this.#releaseToken(name, token);
+  }
+
+  async #trackRequest<T>(run: () => Promise<T>): Promise<T> {
+    if (this.#requestsInFlight >= OWNER_REQUESTS_MAX)
+      throw new ConcordError(
+        'OVERLOADED',
+        `lock owner ${this.owner} has reached its limit of ${OWNER_REQUESTS_MAX} requests in flight`,
+      );
+    this.#requestsInFlight++;
+    this.#activeOwners.set(this.owner, this);
+    try {
+      return await run();
+    } catch (error) {
+      if (error instanceof ConcordError && error.code === 'DEADLOCK') this.#recordDeadlock(error.details['birth']);
+      throw error;
+    } finally {
+      this.#requestsInFlight--;
+      if (this.#requestsInFlight === 0) this.#revokedTokens = undefined;
+      this.#deactivateIfIdle();
+    }
+  }
+
+  #recordDeadlock(birth: unknown): void {
+    if (typeof birth !== 'number') return;
+    this.#birth = birth;
+    this.#isDeadlockRetry = true;
+  }
+
+  #acceptGrants(grants: readonly LockGrant[]): Lock[] {
+    const revoked = grants.filter(({ name, token }) => token <= (this.#revokedTokens?.get(name) ?? 0));
+    if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant));
+    for (const grant of grants) {
+      if (revoked.includes(grant)) this.#releaseToken(grant.name, grant.token);
+      else this.#releaseUnused(grant);
+    }
+    throw new ConcordError(
+      'LOCK_LOST',
+      `lock ${revoked[0]?.name} was granted, but expired or was revoked before the response arrived`,
+    );
+  }
+
+  #addHandle(grant: LockGrant): Lock {
+    let hold = this.#holds.get(grant.name);
+    if (hold !== undefined && grant.token > hold.token && LOCK_MODES[grant.mode] <= LOCK_MODES[hold.mode]) {
+      // The higher token is not from a conversion, so the earlier hold has ended and its event has not arrived yet.
+      this.#sessionHolds.markLost(
+        [...hold.handles],
+        'it expired or was revoked; its owner has since acquired it again, with a new fencing token',
+      );
+      hold = undefined;
+    }
+    if (hold === undefined) hold = { name: grant.name, mode: grant.mode, token: grant.token, handles: [] };
+    else updateHold(hold, grant);
+    const handle = new LockHandle(hold, this);
+    this.register(handle);
+    return handle;
+  }
+
+  /** Releases one grant with this token, which may already have ended. A grant with a higher token is unaffected. */
+  #releaseToken(name: string, token: number): void {
+    this.#sessionHolds.sendInBackground('lock.release', [this.owner, name, token, 1]);
+  }
+
+  #releaseUnused(grant: LockGrant): void {
+    this.#sessionHolds.sendInBackground('lock.release', [this.owner, grant.name, 0, 1]);
+    const hold = this.#holds.get(grant.name);
+    if (hold !== undefined) this.#revertUpgrade(hold, grant);
+  }
+
+  /**
+   * Reverts an upgrade that was granted after its caller cancelled. If the owner has other requests in flight, keeps
+   * the stronger mode, because one of them may rely on it.
+   */
+  #revertUpgrade(hold: LockHold, { mode, token }: LockGrant): void {
+    if (this.#holds.get(hold.name) !== hold || LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) return;
+    const grant = { name: hold.name, mode: this.#requestsInFlight === 0 ? hold.mode : mode, token };
+    updateHold(hold, grant);
+    if (grant.mode === mode) return;
+    const argument: ArgumentOf<'lock.convert'> = [this.owner, hold.name, encodeMode(grant.mode), 0, 0];
+    this.#sessionHolds.sendInBackground('lock.convert', argument, (response) =>
+      updateHold(hold, decodeGrant(response.value)),
+    );
+  }
+
+  #deactivateIfIdle(): void {
+    if (this.#requestsInFlight > 0 || this.#handles.size > 0) return;
+    this.#activeOwners.delete(this.owner);
+    if (!this.#isDeadlockRetry) this.#birth = 0;
+  }
+}
+
+function updateHold(hold: LockHold, { mode, token }: LockGrant): void {
+  // Responses can arrive out of order, but tokens only increase, so a lower token is stale.
+  if (token < hold.token) return;
+  hold.mode = mode;
+  hold.token = token;
+}
+
+function parseLockList(
+  locks: string | readonly (string | readonly [string, LockMode])[],
+  mode: LockMode,
+): [string, number][] {
+  const list = Array.isArray(locks) ? (locks as readonly (string | readonly [string, LockMode])[]) : [locks as string];
+  return list.map((item) => {
+    const [name, itemMode] = Array.isArray(item) ? (item as [string, LockMode]) : [item as string, mode];
+    return [checkName('the lock name', name), encodeMode(itemMode)];
+  });
+}
+
+function encodeMode(mode: LockMode): number {
+  if (typeof mode === 'string' && Object.hasOwn(LOCK_MODES, mode)) return LOCK_MODES[mode];
+  return throwInvalid(
+    `the lock mode must be "s" (shared), "u" (update) or "x" (exclusive), got ${describeValue(mode)}`,
+  );
+}
+
+function decodeGrants({ value }: CallResponse): LockGrant[] {
+  return (Array.isArray(value) ? value : [value]).map(decodeGrant);
+}
+
+function decodeGrant(value: unknown): LockGrant {
+  const [name, modeCode, token] = Array.isArray(value) ? (value as unknown[]) : [];
+  const mode = lockModeName(modeCode);
+  if (typeof name === 'string' && mode !== undefined && typeof token === 'number') return { name, mode, token };
+  throw new ConcordError('INTERNAL', 'the cluster sent a malformed response to a lock request');
+}

@@ -1,0 +1,202 @@
+/** Acquires, tracks and releases a session's locks and permits, and marks them lost if the session may have ended. */
+import { ConcordError } from '../../errors.js';
+import type { ArgumentOf, OperationName } from '../../schema/operations.js';
+import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
+import { DeferredGrants } from './deferred-grants.js';
+import { type HoldState, PERMISSION_LOST_REASON } from './hold-state.js';
+
+// Capture the global now, because an application's tests may replace it with a fake.
+const { queueMicrotask } = globalThis;
+
+const HOLDS_MAX = 1 << 18;
+
+/** The library's view of an application's handle to a lock or to semaphore permits. */
+export interface HoldHandle {
+  readonly holdState: HoldState;
+  /** Registers the handle as held, with both its owner and the session. */
+  register(): void;
+  unregister(): void;
+  /** Sends a release in the background, in case the cluster still counts the lock or permits as held. */
+  sendRelease(): void;
+}
+
+export interface HoldListener {
+  onHeld(handle: HoldHandle): void;
+  /** Called with all handles that were lost because the session has ended or may have ended. */
+  onLost(handles: readonly HoldHandle[]): void;
+}
+
+/** Handles a granted lock or permits: `accept` builds the caller's result, and `discard` releases an unused grant. */
+export interface GrantHandler<T> {
+  accept(response: CallResponse): T;
+  discard(response: CallResponse): void;
+}
+
+export class SessionHolds {
+  readonly #connection: ClusterConnection;
+  readonly #listener: HoldListener;
+  readonly #held = new Set<HoldHandle>();
+  readonly #deferredGrants: DeferredGrants;
+
+  constructor(connection: ClusterConnection, listener: HoldListener) {
+    this.#connection = connection;
+    this.#listener = listener;
+    this.#deferredGrants = new DeferredGrants(connection.timers);
+  }
+
+  /** Returns true if the session's lease is valid. If the lease has run out, all holds are marked lost immediately. */
+  checkLease(): boolean {
+    return this.#connection.session.hasValidLease();
+  }
+
+  /**
+   * Runs an acquire command, within the call's timeout plus `wait_ms`. A grant that arrives too late is released.
+   * @throws ConcordError synchronously, for an error that is detected before sending
+   */
+  acquire<T, N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options: CallOptions,
+    wait_ms: number,
+    { accept, discard }: GrantHandler<T>,
+  ): Promise<T> {
+    // Lost holds must be released before a new request. The lease timer may be late, so check the clock.
+    const now_ms = this.#connection.timers.now();
+    this.#connection.session.hasValidLease(now_ms);
+    if (this.#held.size >= HOLDS_MAX)
+      throw new ConcordError('LOCK_LIMIT', `this client has reached its limit of ${HOLDS_MAX} held locks and permits`);
+    const timeout_ms = timeoutWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
+    const { signal } = resolveOptions(options, timeout_ms);
+    const deadline_ms = now_ms + timeout_ms;
+    const acceptOrDefer = (response: CallResponse): T | Promise<T> => {
+      if (this.checkLease()) return accept(response);
+      return this.#deferredGrants.defer(
+        deadline_ms,
+        signal,
+        () => accept(response),
+        () => discard(response),
+      );
+    };
+    const result = this.#connection.run(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
+      onLateResult: discard,
+    });
+    // The cast is safe, because a promise that is resolved with another promise adopts its value.
+    return result as Promise<T>;
+  }
+
+  /** Runs a command to completion even if the caller cancels. `toResult` gets the response even if it is late. */
+  runToCompletion<T, N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options: CallOptions | undefined,
+    toResult: (response: CallResponse) => T,
+  ): Promise<T> {
+    return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });
+  }
+
+  /** Implements the public `release()` of a lock or of permits. */
+  async release<N extends OperationName>(
+    handle: HoldHandle,
+    name: N,
+    argument: ArgumentOf<N>,
+    options: CallOptions | undefined,
+  ): Promise<void> {
+    const { holdState } = handle;
+    holdState.assertHeld();
+    holdState.markReleased();
+    this.#remove(handle);
+    try {
+      await this.runToCompletion(name, argument, options, noop);
+    } catch (error) {
+      if (!(error instanceof ConcordError)) throw error;
+      // The end of the session has already released the lock or permits.
+      if (error.code === 'SESSION_EXPIRED') return;
+      if (error.code === 'NOT_HOLDER') {
+        const lostError = holdState.markLost('release() found that the cluster no longer lists this owner as a holder');
+        holdState.abortSignal();
+        throw lostError;
+      }
+      if (error.code === 'FORBIDDEN') {
+        // The hold may already be revoked. If only the call's fence was forbidden, an unfenced release ends the hold.
+        this.markLost([handle], PERMISSION_LOST_REASON);
+        handle.sendRelease();
+      } else if (error.definite) this.#restore(handle);
+      throw error;
+    }
+  }
+
+  sendInBackground<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    onResponse: (response: CallResponse) => void = noop,
+  ): void {
+    this.runToCompletion(name, argument, undefined, onResponse).catch(noop);
+  }
+
+  add(handle: HoldHandle): void {
+    this.#held.add(handle);
+    this.#listener.onHeld(handle);
+  }
+
+  /** `reason` appears in the LOCK_LOST error of each handle. */
+  markLost(handles: readonly HoldHandle[], reason: string): void {
+    for (const handle of handles) {
+      handle.holdState.markLost(reason);
+      this.#remove(handle);
+    }
+    // Abort listeners run application code, so call them in a microtask.
+    queueMicrotask(() => {
+      for (const { holdState } of handles) holdState.abortSignal();
+    });
+  }
+
+  /**
+   * Marks all holds as lost because the session may have expired. Also releases them before any new request, so that
+   * other clients need not wait for unused locks if the session is still alive.
+   */
+  onSessionSuspended(): void {
+    const handles = [...this.#held];
+    this.markLost(handles, 'the client could not renew its session in time, so the session may have expired');
+    for (const handle of handles) handle.sendRelease();
+    this.#listener.onLost(handles);
+  }
+
+  /** Delivers the grants that were deferred while the session was suspended. */
+  onSessionRenewed(): void {
+    this.#deferredGrants.deliverAll();
+  }
+
+  onSessionLost(session: number): void {
+    const handles = [...this.#held];
+    this.markLost(handles, `session ${session} has ended`);
+    this.#deferredGrants.failAll(
+      new ConcordError('LOCK_LOST', `the lock or permits were granted, but session ${session} has since ended`),
+    );
+    this.#listener.onLost(handles);
+  }
+
+  close(): void {
+    this.markLost([...this.#held], 'the client was closed');
+    this.#deferredGrants.failAll(new ConcordError('CLOSED'));
+  }
+
+  /** Restores a hold after the cluster rejected its release, unless the session may have expired. */
+  #restore(handle: HoldHandle): void {
+    if (this.checkLease()) {
+      handle.holdState.markHeld();
+      handle.register();
+      return;
+    }
+    handle.holdState.markLost('the release failed, and the session may have expired');
+    handle.sendRelease();
+  }
+
+  #remove(handle: HoldHandle): void {
+    this.#held.delete(handle);
+    handle.unregister();
+  }
+}
+
+function noop(): void {}

@@ -1,0 +1,300 @@
+/** A message that was delivered to this client, with the commands that ack, nack, extend or reject it. */
+
+import { decodeBody } from '../../encoding/body-value.js';
+import { clipText, type FieldValue } from '../../encoding/fields.js';
+import { encodeValue } from '../../encoding/user-value.js';
+import { ConcordError } from '../../errors.js';
+import type { ArgumentOf } from '../../schema/operations.js';
+import { formatReceipt } from '../../schema/receipt.js';
+import type { Destination } from '../../schema/routing.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
+import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
+import { emitErrorWarning } from '../session/callbacks.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
+import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
+import { checkPriority, checkVisibility } from './arguments.js';
+import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
+import { OptionalPromise } from './optional-promise.js';
+import { QUEUE_OPTIONS } from './options.js';
+import { withFallback } from './queue-admin.js';
+import { checkJobValueSize } from './results.js';
+import type { RetentionCheck } from './retention-check.js';
+import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
+
+type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
+const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
+
+/** A delivered message in wire format: [id, body, delivery, failures]. */
+export type WireMessage = FieldValue<QueueOperations['queue.consume']['result']>[number];
+
+/** The queue that delivered a message, with the connection and helpers that are needed to settle the message. */
+export interface QueueContext {
+  readonly connection: ClusterConnection;
+  readonly inFlight: InFlightMessages;
+  readonly target: Destination;
+  readonly acks: AckBatcher;
+  readonly retention: RetentionCheck;
+}
+
+export class Delivery<Job> implements Message<Job> {
+  readonly id: number;
+  readonly body: Job;
+  readonly deliveries: number;
+  readonly failures: number;
+  /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
+  finalState: 'done' | 'back' | 'lost' | undefined;
+  /** The message's new state, if this client nacked or rejected it. */
+  outcome: NackResult | undefined;
+  /** True once the application has acked, nacked or rejected. The command is sent even if no caller awaits it. */
+  isDecided = false;
+  /**
+   * The pending ack, nack or reject, or undefined if there is none. A failure that the caller ignored stays here, so
+   * that a worker does not ack a job after a failed `nack`.
+   */
+  settling: Promise<unknown> | undefined;
+  readonly #context: QueueContext;
+  readonly #key: DeliveryKey;
+  #hasWarned = false;
+
+  constructor(context: QueueContext, [id, body, delivery, failures]: WireMessage) {
+    this.#context = context;
+    this.id = id;
+    this.body = decodeBody(body) as Job;
+    this.deliveries = delivery;
+    this.failures = failures;
+    this.#key = [id, delivery];
+    context.inFlight.add(this.#key, context.target);
+  }
+
+  get target(): Destination {
+    return this.#context.target;
+  }
+
+  get receipt(): string {
+    const { group, name } = this.target;
+    return formatReceipt({ group, queue: name, id: this.id, delivery: this.deliveries });
+  }
+
+  ack(rawOptions?: AckOptions): Promise<{ readonly late: boolean }> {
+    if (rawOptions === undefined) return this.#ackInBatch();
+    return this.#settleOrWarn('ack', 'done', () => {
+      const { produce, result, ...options } = checkOptions(QUEUE_OPTIONS.ack.check(rawOptions));
+      const followUps = (produce ?? []).map(encodeFollowUp);
+      if (result !== undefined) {
+        if (followUps.length > 0) throwInvalid('ack() accepts either `result` or `produce`, not both');
+        return this.#sendResult(checkJobValueSize('result', encodeValue(result)), options);
+      }
+      // The cluster can reject the follow-up messages. The application must then settle the message again.
+      const policy = followUps.length === 0 ? ACK_POLICY : {};
+      return this.#run('queue.ack', [[[...this.#key]], followUps], options, policy, (value) =>
+        this.#checkAckResult((value as AckResults)[0]),
+      );
+    });
+  }
+
+  nack(rawOptions?: NackOptions): Promise<NackResult> {
+    return this.#settleOrWarn('nack', 'back', async () => {
+      const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTIONS.nack.check(rawOptions));
+      const delay = delay_ms === undefined || delay_ms === null ? null : checkDuration('delay_ms', delay_ms);
+      const decode = (value: unknown) => {
+        const [state, again_ms] = value as FieldValue<QueueOperations['queue.nack']['result']>;
+        this.outcome = { state, again_ms };
+        return this.outcome;
+      };
+      const nack = () =>
+        this.#run('queue.nack', [this.id, this.deliveries, delay, release === true], options, ACK_POLICY, decode);
+      if (error === undefined || error === null || release === true) return await nack();
+      const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
+      // Release 0.1.0 stores no failure reason.
+      return await withFallback(this.#run('queue.fail', argument, options, ACK_POLICY, decode), nack);
+    });
+  }
+
+  extend(visibility_ms?: number, options?: CallOptions): Promise<number> {
+    return this.warnIfIgnored(
+      'extend',
+      tryAsync(() => this.extendVisibility(visibility_ms, QUEUE_OPTIONS.extend.check(options))),
+    );
+  }
+
+  reject(reason = '', options?: CallOptions): Promise<void> {
+    return this.#settleOrWarn('reject', 'back', () => {
+      const argument: ArgumentOf<'queue.reject'> = [
+        this.id,
+        this.deliveries,
+        clipText(String(reason), REASON_LENGTH_MAX),
+      ];
+      return this.#run('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), ACK_POLICY, () => {
+        this.outcome = { state: 'dead', again_ms: 0 };
+      });
+    });
+  }
+
+  protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
+    return this.#runTracked(() =>
+      this.#run('queue.extend', [this.id, this.deliveries, checkVisibility(visibility_ms)], options, {}, Number),
+    );
+  }
+
+  protected ackWithResult(result: Buffer, options: CallOptions): Promise<unknown> {
+    return this.#settle('done', () => this.#sendResult(result, options));
+  }
+
+  /** Called just before an acknowledgement, nack or rejection is submitted. */
+  protected beforeDecision(): void {}
+
+  /** Wraps the promise that `method` returns, so that ignored failures cause one process warning per message. */
+  protected warnIfIgnored<T>(method: string, call: Promise<T>, onIgnored?: () => void): Promise<T> {
+    return OptionalPromise.of(call, (error) => {
+      onIgnored?.();
+      if (this.#hasWarned || (error instanceof ConcordError && error.code === 'CLOSED')) return;
+      this.#hasWarned = true;
+      emitErrorWarning(
+        `queue ${this.target.name}: ${method}() of message ${this.id} failed and was not awaited`,
+        error,
+      );
+    });
+  }
+
+  /** Adds the message's ack to a batch. Exactly one of `done` and `failed` is called. */
+  protected acknowledge(
+    acks: AckBatcher,
+    done: (result: { readonly late: boolean }) => void,
+    failed: (error: unknown) => void,
+  ): void {
+    this.beforeDecision();
+    this.#markDecided();
+    acks.add(
+      this.#key,
+      (result) => {
+        this.#markEnded('done');
+        done(result);
+      },
+      (error) => {
+        this.#onError(error);
+        failed(error);
+      },
+    );
+  }
+
+  #checkAckResult(result: AckResults[number] | undefined): { readonly late: boolean } {
+    const failure = toAckError(this.target.name, this.#key, result);
+    if (failure !== undefined) throw failure;
+    return { late: isLateAck(result) };
+  }
+
+  /** Avoids the cost of `warnIfIgnored` on this hot path. An ignored failure only causes a redelivery. */
+  #ackInBatch(): Promise<{ readonly late: boolean }> {
+    const send = () =>
+      new Promise<{ readonly late: boolean }>((resolve, reject) =>
+        this.acknowledge(this.#context.acks, resolve, (error) => {
+          settling.catch(() => {});
+          reject(error);
+        }),
+      );
+    const settling = this.#settle('done', send);
+    this.settling = settling;
+    return settling;
+  }
+
+  #sendResult(result: Buffer, options: CallOptions): Promise<{ readonly late: boolean }> {
+    const argument: ArgumentOf<'queue.finish'> = [...this.#key, result];
+    return this.#run('queue.finish', argument, options, ACK_POLICY, (value) =>
+      this.#checkAckResult(value as AckResults[number]),
+    );
+  }
+
+  #settleOrWarn<T>(method: string, state: 'done' | 'back', run: () => Promise<T>): Promise<T> {
+    const settling = this.#settle(state, run);
+    this.settling = settling;
+    return this.warnIfIgnored(method, settling, () => {
+      if (this.finalState === undefined && !this.isDecided) this.settling ??= settling;
+    });
+  }
+
+  async #settle<T>(state: 'done' | 'back', run: () => Promise<T>): Promise<T> {
+    try {
+      const result = await this.#runTracked(run);
+      this.#markEnded(state);
+      return result;
+    } finally {
+      this.settling = undefined;
+    }
+  }
+
+  async #runTracked<T>(run: () => Promise<T>): Promise<T> {
+    try {
+      return await tryAsync(run);
+    } catch (error) {
+      this.#onError(error);
+      throw error;
+    }
+  }
+
+  /** After a definite error, marks the message as lost to this client, or as needing to be settled again. */
+  #onError(error: unknown): void {
+    if (!(error instanceof ConcordError) || !error.definite) return;
+    if (error.code === 'STALE_RECEIPT' || error.code === 'NOT_FOUND') this.#markEnded('lost');
+    else if (this.isDecided) {
+      this.isDecided = false;
+      this.#context.inFlight.add(this.#key, this.target);
+    }
+  }
+
+  #markEnded(state: 'done' | 'back' | 'lost'): void {
+    this.finalState ??= state;
+    this.#context.inFlight.delete(this.#key);
+  }
+
+  #run<T, N extends 'queue.ack' | 'queue.finish' | 'queue.nack' | 'queue.fail' | 'queue.extend' | 'queue.reject'>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options: CallOptions | undefined,
+    policy: CommandPolicy,
+    decode: (value: unknown) => T,
+  ): Promise<T> {
+    const { connection, target } = this.#context;
+    if (name !== 'queue.extend') this.beforeDecision();
+    const response = connection.runAt(
+      target,
+      name,
+      argument,
+      options,
+      ({ value }: CallResponse) => decode(value),
+      policy,
+    );
+    if (policy.spansSessions) this.#markDecided();
+    return response;
+  }
+
+  #markDecided(): void {
+    this.isDecided = true;
+    this.#context.inFlight.delete(this.#key);
+  }
+}
+
+function encodeFollowUp(followUp: FollowUpMessage): [string, Buffer, number, number] {
+  const { queue, body, delay_ms, priority } = QUEUE_OPTIONS.followUp.check(followUp);
+  return [
+    checkName('the queue name', queue),
+    encodeValue(body),
+    checkDuration('delay_ms', delay_ms),
+    checkPriority(priority),
+  ];
+}
+
+/** Returns the message and stack trace of any thrown value, truncated to their limits. */
+export function describeError(error: unknown): [reason: string, stack: string] {
+  // An application can throw an object whose properties are not strings, or whose getters throw.
+  try {
+    const { message, stack } = Object(error) as { readonly message?: unknown; readonly stack?: unknown };
+    return [
+      clipText(typeof message === 'string' && message !== '' ? message : String(error), REASON_LENGTH_MAX),
+      clipText(typeof stack === 'string' ? stack : '', QUEUE_SERVICE.limits.stack_length_max.value),
+    ];
+  } catch {
+    return ['the thrown value cannot be converted to a string', ''];
+  }
+}

@@ -1,0 +1,75 @@
+/** Tracks a client's unsettled messages and its workers. The messages are requeued when the client closes. */
+
+import { encode } from '../../encoding/codec.js';
+import type { ConcordError } from '../../errors.js';
+import { OPERATIONS } from '../../schema/operations.js';
+import type { Destination } from '../../schema/routing.js';
+import { type ClientService, type ClusterConnection, DRAIN_TIMEOUT_MS } from '../session/connection.js';
+import { fullResponse } from '../session/results.js';
+
+export type DeliveryKey = readonly [id: number, delivery: number];
+
+/** Bounds memory if the application never settles its messages. Older ones are left to their visibility timeout. */
+const TRACKED_MESSAGES_MAX = 10_000;
+
+/** The methods through which a client notifies its workers. */
+export interface WorkerHooks {
+  /** Called when the session has ended or may have ended. */
+  sessionLost(): void;
+  /** Aborts the running handlers, because the cluster has revoked their messages. */
+  abortHandlers(error: ConcordError): void;
+  /** Called when the client closes. The worker requeues its messages in flight. */
+  close(): void;
+}
+
+export class InFlightMessages implements ClientService {
+  readonly connection: ClusterConnection;
+  readonly workers = new Set<WorkerHooks>();
+  /** Ack batchers that have acks waiting to be sent. */
+  readonly unsentAcks = new Set<{ flush(): void }>();
+  readonly #messages = new Map<DeliveryKey, Destination>();
+
+  constructor(connection: ClusterConnection) {
+    this.connection = connection;
+    connection.watch(this);
+  }
+
+  add(key: DeliveryKey, target: Destination): void {
+    this.#messages.set(key, target);
+    if (this.#messages.size <= TRACKED_MESSAGES_MAX) return;
+    const [oldest] = this.#messages.keys();
+    if (oldest !== undefined) this.#messages.delete(oldest);
+  }
+
+  delete(key: DeliveryKey): void {
+    this.#messages.delete(key);
+  }
+
+  onSessionSuspended(): void {
+    this.onSessionLost();
+  }
+
+  onUserRemoved(error: ConcordError): void {
+    for (const worker of this.workers) worker.abortHandlers(error);
+  }
+
+  onSessionLost(): void {
+    for (const worker of this.workers) worker.sessionLost();
+  }
+
+  onClosing(): void {
+    for (const worker of [...this.workers]) worker.close();
+  }
+
+  /** Requeues the unsettled messages before the session ends, because its end would count as a failure of each. */
+  onDraining(): void {
+    for (const acks of this.unsentAcks) acks.flush();
+    if (!this.connection.session.isOpen) return;
+    for (const [[id, delivery], { group, name }] of this.#messages) {
+      const body = encode([id, delivery, null, true]);
+      const task = { operation: OPERATIONS['queue.nack'].number, name, body, fence: '', toResult: fullResponse };
+      this.connection.lane(group).submitInternal(task, DRAIN_TIMEOUT_MS, () => {});
+    }
+    this.#messages.clear();
+  }
+}

@@ -1,0 +1,298 @@
+/** The methods that inspect and administer a queue: counts, peeking, dead letters, purging and settings. */
+
+import { decodeBody } from '../../encoding/body-value.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import type { Destination } from '../../schema/routing.js';
+import {
+  fromPositional,
+  isSettingDisabled,
+  mapSettings,
+  QUEUE_DEFAULTS,
+  type QueueSettingDeclaration,
+  type QueueSettingsChange,
+  type QueueSettingValue,
+  type QueueSettingValues,
+  SETTING_ENTRIES,
+  toPositional,
+} from '../../schema/services/queue-settings.js';
+import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseValue } from '../session/results.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
+import { checkInteger, checkMessageId } from './arguments.js';
+import { QUEUE_OPTIONS } from './options.js';
+import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
+
+type QueueListRow = ResultOf<'queue.list'>[number];
+type WireQueueSummary = ResultOf<'queue.find'>;
+type PeekedRow = ResultOf<'queue.peek'>[number];
+type NamedSettings = ResultOf<'queue.settings'>;
+type BulkResult = ResultOf<'queue.purge'>;
+
+const DEFAULT_PEEK_COUNT = 20;
+const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** The log entry format version of release 0.2.0, which is the last version without `queue.configure`. */
+const LEGACY_VERSION = 3;
+const U32_MAX = 2 ** 32 - 1;
+
+export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
+  readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
+  readonly #target: () => Destination;
+
+  /** `target` returns the queue's shard and name, or throws INVALID if the name is invalid. */
+  constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => Destination) {
+    this.#connection = connection;
+    this.#target = target;
+  }
+
+  readonly counts = async (options?: CallOptions): Promise<QueueCounts> =>
+    decodeSummary(await this.#fetchSummary(QUEUE_OPTIONS.counts.check(options))).counts;
+
+  readonly peek = async (rawOptions?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
+    (await this.#peekRows(QUEUE_OPTIONS.peek.check(rawOptions))).map(toQueuedMessage<Job>);
+
+  readonly dead = async (rawOptions?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
+    const options = checkOptions(QUEUE_OPTIONS.dead.check(rawOptions));
+    const rows = await this.#peekRows({ ...options, state: 'dead' });
+    const stacks = await fetchStacks(
+      rows.map(([id]) => id),
+      (ids) => this.#connection.readAt(this.#target(), 'queue.stacks', ids, options, responseValue<string[]>),
+    );
+    return rows.map((row, i) => ({ ...toQueuedMessage<Job>(row), stack: stacks[i] ?? '' }));
+  };
+
+  readonly redrive = async (rawOptions?: CallOptions & { readonly n?: number }): Promise<number> => {
+    const { n, ...options } = checkOptions(QUEUE_OPTIONS.redrive.check(rawOptions));
+    const limit = n === undefined || n === null ? Number.POSITIVE_INFINITY : checkInteger('`n`', n, 1, U32_MAX);
+    for (let count = 0; ; ) {
+      const batchLimit = limit === Number.POSITIVE_INFINITY ? 0 : limit - count;
+      const [moved, remaining] = await this.#run('queue.redrive', [batchLimit], options, responseValue<BulkResult>);
+      count += moved;
+      if (moved === 0 || remaining === 0 || count >= limit) return count;
+    }
+  };
+
+  readonly purge = async (rawOptions?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
+    const { state, ...options } = checkOptions(rawOptions);
+    // Reject a state that is passed under any other option name, because ignoring it would purge live jobs.
+    const [key] = Object.entries(options).find(([, value]) => MESSAGE_STATES.includes(value as MessageState)) ?? [];
+    if (key !== undefined && !state) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
+    QUEUE_OPTIONS.purge.check(rawOptions);
+    const checkedState = checkState(state);
+    return await withFallback(this.#clear(checkedState, options), () => this.#purgeLegacy(checkedState, options));
+  };
+
+  readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
+    await withFallback(
+      this.#run(
+        'queue.discard',
+        [checkMessageId(id)],
+        QUEUE_OPTIONS.remove.check(options),
+        responseValue<MessageState>,
+      ),
+      () => this.#run('queue.remove', [id], options, responseValue<MessageState>),
+    );
+
+  readonly pause = async (options?: CallOptions): Promise<void> =>
+    await this.#run('queue.set', toPositional({ paused: true }), QUEUE_OPTIONS.pause.check(options), () => {});
+
+  readonly resume = async (options?: CallOptions): Promise<void> =>
+    await this.#run('queue.set', toPositional({ paused: false }), QUEUE_OPTIONS.resume.check(options), () => {});
+
+  readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
+    const requested = checkOptions(QUEUE_OPTIONS.settingsChange.check(rawOptions));
+    QUEUE_OPTIONS.settings.check(options);
+    const changes: ArgumentOf<'queue.configure'>[0] = SETTING_ENTRIES.flatMap(([name, setting]) => {
+      const value = requested[name];
+      return value === undefined || value === null ? [] : [[name, encodeSetting(name, setting, value)]];
+    });
+    const request =
+      changes.length === 0
+        ? this.#connection.readAt(this.#target(), 'queue.settings', [], options, responseValue<NamedSettings>)
+        : this.#run('queue.configure', [changes], options, responseValue<NamedSettings>);
+    const stored = await withFallback<QueueSettingsChange>(request.then(Object.fromEntries), () =>
+      this.#settingsLegacy(Object.fromEntries(changes), options),
+    );
+    return mapSettings((setting, name) => {
+      const value = stored[name] ?? setting.default;
+      return isSettingDisabled(setting, value) ? 0 : value;
+    }) as QueueSettingValues;
+  };
+
+  /** Changes and reads settings on releases up to 0.2.0, which need up to three commands. */
+  async #settingsLegacy(change: QueueSettingsChange, options: CallOptions | undefined): Promise<QueueSettingsChange> {
+    for (const [name, setting] of SETTING_ENTRIES)
+      if (setting.since > LEGACY_VERSION && (change[name] ?? setting.default) !== setting.default)
+        throw new ConcordError('UNKNOWN_COMMAND', `cannot set \`${name}\` until all nodes are upgraded`);
+    if (change.keep_ms !== undefined) await this.#setIfSupported('queue.keep', change.keep_ms, options);
+    if (change.rate !== undefined) await this.#setIfSupported('queue.rate', change.rate, options);
+    const argument = toPositional(change);
+    if (argument.some((value) => value !== null)) await this.#run('queue.set', argument, options, () => {});
+    return decodeSummary(await this.#fetchSummary(options)).settings;
+  }
+
+  async #clear(state: MessageState | '', options: CallOptions): Promise<number> {
+    for (let count = 0, below = 0; ; ) {
+      const [removed, next] = await this.#run('queue.clear', [state, below], options, responseValue<BulkResult>);
+      count += removed;
+      if (next === 0) return count;
+      below = next;
+    }
+  }
+
+  /** Purges a queue on release 0.2.0, which has no `blocked` state. */
+  async #purgeLegacy(state: MessageState | '', options: CallOptions): Promise<number> {
+    if (state === 'blocked') return 0;
+    for (let count = 0; ; ) {
+      const [moved, remaining] = await this.#run('queue.purge', [state], options, responseValue<BulkResult>);
+      count += moved;
+      if (moved === 0 || remaining === 0) return count;
+    }
+  }
+
+  /** Changes a setting that an earlier release may lack. A value of 0 succeeds there, because it means "off". */
+  async #setIfSupported(
+    name: 'queue.keep' | 'queue.rate',
+    value: number,
+    options: CallOptions | undefined,
+  ): Promise<void> {
+    await this.#run(name, [value], options, () => {}).catch((error: unknown) => {
+      if (value > 0 || !isUnknownCommand(error)) throw error;
+    });
+  }
+
+  #run<T, N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options: CallOptions | undefined,
+    decode: (response: CallResponse) => T,
+  ): Promise<T> {
+    return this.#connection.runAt(this.#target(), name, argument, options, decode);
+  }
+
+  #fetchSummary(options: CallOptions | undefined): Promise<WireQueueSummary> {
+    const { group, name } = this.#target();
+    return withFallback(
+      this.#connection.readAt({ group, name }, 'queue.find', [], options, responseValue<WireQueueSummary>),
+      async () => {
+        const shard = { group, name: '' };
+        const rows = await this.#connection.readAt(
+          shard,
+          'queue.list',
+          [name, '', PAGE_SIZE],
+          options,
+          responseValue<QueueListRow[]>,
+        );
+        const [, ...summary] = rows.find(([queue]) => queue === name) ?? [
+          name,
+          0,
+          0,
+          0,
+          0,
+          0,
+          0,
+          DEFAULT_WIRE_SETTINGS,
+        ];
+        return [...summary, 0, 0];
+      },
+    );
+  }
+
+  /** Reads page by page, because a response can hold fewer messages than requested if they are large. */
+  async #peekRows(rawOptions: PeekOptions | undefined): Promise<PeekedRow[]> {
+    const { state, n, after, ...options } = checkOptions(rawOptions);
+    const limit = checkInteger('`n`', n ?? DEFAULT_PEEK_COUNT, 1, U32_MAX);
+    const rows: PeekedRow[] = [];
+    let [priority, id] = after === undefined || after === null ? [PRIORITY.highest, 0] : [after.priority, after.id];
+    for (;;) {
+      const argument: ArgumentOf<'queue.peek'> = [checkState(state), priority, id, limit - rows.length];
+      const page = await peekPage(argument, (name) =>
+        this.#connection.readAt(this.#target(), name, argument, options, responseValue<PeekedRow[]>),
+      );
+      rows.push(...page);
+      const last = page.at(-1);
+      if (last === undefined || rows.length >= limit) return rows;
+      [id, , , , , , , priority] = last;
+    }
+  }
+}
+
+/** The result of `request`, or that of `fallback` if the cluster runs a release that does not know the operation. */
+export async function withFallback<T>(request: Promise<T>, fallback: () => Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (error) {
+    if (!isUnknownCommand(error)) throw error;
+    return await fallback();
+  }
+}
+
+/** Decodes the response to `queue.find`, whose `delayed` count includes the blocked messages. */
+export function decodeSummary(summary: WireQueueSummary) {
+  const [ready, delayed, taken, dead, oldest_ms, workers, positional, keep_ms, rate, blocked = 0] = summary;
+  return {
+    counts: { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers },
+    settings: { ...fromPositional(positional), keep_ms, rate },
+  };
+}
+
+/** Reads one page of messages, with an operation that supports the requested state and that the cluster knows. */
+export function peekPage(
+  [state]: ArgumentOf<'queue.peek'>,
+  read: (name: 'queue.peek' | 'queue.look') => Promise<PeekedRow[]>,
+): Promise<PeekedRow[]> {
+  if (state === 'ready' || state === 'taken' || state === 'dead') return read('queue.look');
+  // Release 0.2.0 has no `blocked` state.
+  return withFallback(read('queue.peek'), async () => (state === 'blocked' ? [] : await read('queue.look')));
+}
+
+/** The number of maximum-length stack traces that fit in one response. */
+const STACKS_PER_PAGE = 170;
+
+/** Returns the stack trace of each dead letter's last error, or '' if it has none. `read` fetches one page. */
+export async function fetchStacks(
+  ids: readonly number[],
+  read: (argument: ArgumentOf<'queue.stacks'>) => Promise<string[]>,
+): Promise<string[]> {
+  const stacks: string[] = [];
+  try {
+    for (let offset = 0; offset < ids.length; offset += STACKS_PER_PAGE)
+      stacks.push(...(await read([ids.slice(offset, offset + STACKS_PER_PAGE)])));
+  } catch (error) {
+    if (!isUnknownCommand(error)) throw error;
+  }
+  return ids.map((_, i) => stacks[i] ?? '');
+}
+
+const DEFAULT_WIRE_SETTINGS = toPositional(QUEUE_DEFAULTS) as ResultOf<'queue.set'>;
+
+function toQueuedMessage<Job>([
+  id,
+  state,
+  body,
+  deliveries,
+  failures,
+  until_ms,
+  reason,
+  priority,
+]: PeekedRow): QueuedMessage<Job> {
+  return { id, state, body: decodeBody(body) as Job, deliveries, failures, priority, until_ms, reason };
+}
+
+/** Converts a setting from the caller's value to the value that a shard stores. @throws ConcordError INVALID */
+function encodeSetting(name: string, setting: QueueSettingDeclaration, value: QueueSettingValue): QueueSettingValue {
+  if (setting.type === 'flag')
+    return typeof value === 'boolean'
+      ? value
+      : throwInvalid(`\`${name}\` must be a boolean, got ${describeValue(value)}`);
+  const { type, min, max, off } = setting;
+  const number = type === 'duration' ? checkDuration(name, value as number, max) : (value as number);
+  return number === 0 && off !== undefined ? off.value : checkInteger(`\`${name}\``, number, min, max);
+}
+
+function checkState(state: MessageState | null | undefined): MessageState | '' {
+  if (state === undefined || state === null || MESSAGE_STATES.includes(state)) return state ?? '';
+  return throwInvalid(`\`state\` must be one of ${MESSAGE_STATES.join(', ')}, got ${describeValue(state)}`);
+}

@@ -1,0 +1,82 @@
+/**
+ * Aborts a worker's handlers if their jobs were removed or purged, or if the worker's permission was revoked. It polls,
+ * because a queue need not retain events. Only jobs that have run for a whole interval are checked, so a worker with
+ * short jobs sends nothing.
+ */
+
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { responseValue } from '../session/results.js';
+import type { QueueContext } from './delivery.js';
+import type { WorkerTask } from './worker-task.js';
+
+const POLL_INTERVAL_MS = 1000;
+/** The poll interval while the nodes run release 0.2.0, which does not support the query. */
+const LEGACY_POLL_INTERVAL_MS = 30_000;
+const IDS_PER_QUERY_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+
+export class RemovalPoller<Job> {
+  readonly #context: QueueContext;
+  readonly #running: ReadonlySet<WorkerTask<Job>>;
+  readonly #timer = new CallbackTimer(() => void this.#poll());
+  /** The tasks that were running when the timer was set. */
+  #candidates: WorkerTask<Job>[] = [];
+  #isPolling = false;
+  #isStopped = false;
+
+  /** `running` is the worker's live set of tasks whose handlers are running. */
+  constructor(context: QueueContext, running: ReadonlySet<WorkerTask<Job>>) {
+    this.#context = context;
+    this.#running = running;
+  }
+
+  /** Must be called after handlers have started. Polling then continues until no handler is running. */
+  watch(interval_ms = POLL_INTERVAL_MS): void {
+    if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
+    this.#candidates = [...this.#running];
+    this.#context.connection.timers.set(this.#timer, interval_ms);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#context.connection.timers.clear(this.#timer);
+  }
+
+  async #poll(): Promise<void> {
+    const tasks = this.#candidates.splice(0).filter((task) => this.#isActive(task));
+    let interval_ms = POLL_INTERVAL_MS;
+    this.#isPolling = true;
+    try {
+      while (tasks.length > 0) await this.#cancelRemoved(tasks.splice(0, IDS_PER_QUERY_MAX));
+    } catch (error) {
+      if (error instanceof ConcordError && error.code === 'FORBIDDEN')
+        for (const task of this.#running) if (this.#isActive(task)) task.abort(error);
+      // Any other failure is retried by the next poll.
+      if (isUnknownCommand(error)) interval_ms = LEGACY_POLL_INTERVAL_MS;
+    }
+    this.#isPolling = false;
+    this.watch(interval_ms);
+  }
+
+  async #cancelRemoved(tasks: readonly WorkerTask<Job>[]): Promise<void> {
+    const { connection, target } = this.#context;
+    const ids = tasks.map(({ id }) => id);
+    const missing = new Set(
+      await connection.readAt(target, 'queue.missing', [ids], undefined, responseValue<number[]>),
+    );
+    for (const task of tasks)
+      if (missing.has(task.id) && this.#isActive(task)) {
+        const details = { queue: target.name, id: task.id };
+        const message = `message ${task.id} was removed from queue ${target.name} while its handler was running`;
+        task.cancel(new ConcordError('NOT_FOUND', message, { details }));
+      }
+  }
+
+  /** False once the handler has settled the job, because the handler's own ack also removes the message. */
+  #isActive(task: WorkerTask<Job>): boolean {
+    const isSettled =
+      task.isDecided || task.settling !== undefined || task.finalState === 'done' || task.finalState === 'back';
+    return this.#running.has(task) && !task.isAborted && !isSettled;
+  }
+}

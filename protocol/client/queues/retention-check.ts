@@ -1,0 +1,51 @@
+/** Caches whether a queue retains job results and events. Workers check only if they have a result or progress. */
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import type { ResultOf } from '../../schema/operations.js';
+import type { Destination } from '../../schema/routing.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseValue } from '../session/results.js';
+import { decodeSummary } from './queue-admin.js';
+
+/** How long the setting is cached, depending on whether retention is on or off. */
+const CACHE_TTL_MS = { on: 30_000, off: 1000 };
+
+export class RetentionCheck {
+  readonly #connection: ClusterConnection;
+  readonly #target: Destination;
+  #cached: Promise<boolean> = Promise.resolve(false);
+  #cachedUntil_ms = Number.NEGATIVE_INFINITY;
+
+  constructor(connection: ClusterConnection, target: Destination) {
+    this.#connection = connection;
+    this.#target = target;
+  }
+
+  isEnabled(): Promise<boolean> {
+    const { timers } = this.#connection;
+    if (timers.now() >= this.#cachedUntil_ms) {
+      this.#cachedUntil_ms = timers.now() + CACHE_TTL_MS.off;
+      this.#cached = this.#fetchSetting();
+    }
+    return this.#cached;
+  }
+
+  async #fetchSetting(): Promise<boolean> {
+    try {
+      const summary = await this.#connection.readAt(
+        this.#target,
+        'queue.find',
+        [],
+        undefined,
+        responseValue<ResultOf<'queue.find'>>,
+      );
+      const isEnabled = decodeSummary(summary).settings.keep_ms > 0;
+      if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + CACHE_TTL_MS.on;
+      return isEnabled;
+    } catch (error) {
+      // An earlier release retains nothing. Without permission a result would be rejected, but a plain ack is still
+      // allowed. After any other error, such as a lost response, send results and let the queue decide whether to keep
+      // them.
+      return !isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'FORBIDDEN');
+    }
+  }
+}

@@ -1,0 +1,245 @@
+/** A message that a worker is processing. The worker keeps it while the handler runs, up to the job timeout. */
+
+import { encodeValue } from '../../encoding/user-value.js';
+import { ConcordError } from '../../errors.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
+import type { ArgumentOf } from '../../schema/operations.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { tryAsync } from '../session/arguments.js';
+import type { CallOptions } from '../session/types.js';
+import type { AckBatcher } from './ack-batcher.js';
+import { checkVisibility } from './arguments.js';
+import { Delivery, describeError, type QueueContext, type WireMessage } from './delivery.js';
+import { QUEUE_OPTIONS } from './options.js';
+import { ProgressReporter } from './progress-reporter.js';
+import { checkJobValueSize, encodeResultError } from './results.js';
+import type { Task } from './types.js';
+
+/** The visibility timeout of a job without `limit_ms`. The delivery still ends with the handler or the session. */
+const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
+/** The fraction of the visibility timeout after which the worker extends it. */
+const EXTEND_FRACTION = 1 / 3;
+const EXTEND_RETRY_MS = 3000;
+/** If the session may have ended, the handler is aborted unless the cluster confirms the delivery within this time. */
+const RECONFIRM_TIMEOUT_MS = 30_000;
+/** The client reports a job timeout itself. If it is too busy, the cluster fails the job after this extra margin. */
+const TIMEOUT_MARGIN = { fraction: 0.05, ms: 1000 };
+
+/** Returns the visibility timeout to request for a job timeout of `limit_ms` (0: no limit), in ms. */
+export function visibilityFor(limit_ms: number): number {
+  return limit_ms === 0
+    ? VISIBILITY_MS_MAX
+    : Math.min(Math.ceil(limit_ms * (1 + TIMEOUT_MARGIN.fraction) + TIMEOUT_MARGIN.ms), VISIBILITY_MS_MAX);
+}
+
+export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
+  /** True if the job was removed from its queue while the handler was running. */
+  isRemoved = false;
+  readonly #context: QueueContext;
+  readonly #acks: AckBatcher;
+  readonly #limit_ms: number;
+  /** Created lazily, because most handlers never access `task.signal`. */
+  #abortController: AbortController | undefined;
+  #abortReason: { readonly error: unknown } | undefined;
+  readonly #timer = new CallbackTimer(() => void this.#onTimer());
+  /** The monotonic time of the job timeout, or Infinity if there is none. */
+  #deadline_ms: number;
+  /** The monotonic time until which the message cannot be redelivered to another worker. */
+  #reservedUntil_ms: number;
+  #rejectOnTimeout: ((error: ConcordError) => void) | undefined;
+  /** Created lazily, because most handlers report no progress. */
+  #reporter: ProgressReporter | undefined;
+  #lastReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
+
+  /** `limit_ms` is the job timeout (0: none), and `now_ms` is the time at which the message arrived. */
+  constructor(context: QueueContext, acks: AckBatcher, message: WireMessage, limit_ms: number, now_ms: number) {
+    super(context, message);
+    this.#context = context;
+    this.#acks = acks;
+    this.#limit_ms = limit_ms;
+    this.#deadline_ms = limit_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + limit_ms;
+    this.#reservedUntil_ms = now_ms + visibilityFor(limit_ms);
+  }
+
+  get signal(): AbortSignal {
+    if (this.#abortController === undefined) {
+      this.#abortController = new AbortController();
+      if (this.#abortReason !== undefined) this.#abortController.abort(this.#abortReason.error);
+    }
+    return this.#abortController.signal;
+  }
+
+  get isAborted(): boolean {
+    return this.#abortReason !== undefined;
+  }
+
+  /** True if the task was aborted and the handler has accessed `task.signal`, so it may have seen the abort. */
+  get mayHaveSeenAbort(): boolean {
+    return this.#abortReason !== undefined && this.#abortController !== undefined;
+  }
+
+  /** Returns the handler's result, or rejects at the job timeout even if the handler is still running. */
+  withTimeout(result: unknown): unknown {
+    if (this.#limit_ms === 0) return result;
+    return Promise.race([
+      result,
+      new Promise((_, reject) => {
+        this.#rejectOnTimeout = reject;
+      }),
+    ]);
+  }
+
+  /** Acks the job after its handler has returned. Exactly one of `done` and `failed` is called, with no timeout. */
+  finish(done: (result: { readonly late: boolean }) => void, failed: (error: unknown) => void): void {
+    this.acknowledge(this.#acks, done, failed);
+  }
+
+  /**
+   * Acks the job with its handler's result. If the result cannot be stored, the job must still complete, because its
+   * side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
+   * @throws the reason why the result was not stored; `finalState` shows whether the job has completed
+   */
+  async finishWithResult(result: unknown, options: CallOptions): Promise<void> {
+    try {
+      await this.ackWithResult(checkJobValueSize('result', encodeValue(result)), options);
+    } catch (error) {
+      const [reason] = describeError(error);
+      if (this.#isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
+      if (this.#isUndecided) await this.ack(options).catch(() => {});
+      throw error;
+    }
+  }
+
+  progress(value: unknown, options?: CallOptions): Promise<void> {
+    if (this.#isSettled) return Promise.resolve();
+    this.#reporter ??= new ProgressReporter(this.#context.retention, (bytes, sendOptions) =>
+      this.#sendProgress(bytes, sendOptions),
+    );
+    const reporter = this.#reporter;
+    const sent = tryAsync(() => reporter.report(encodeValue(value), QUEUE_OPTIONS.progress.check(options)));
+    // Coalesced reports share one promise, so that a handler cannot accumulate promises while the cluster is slow.
+    if (this.#lastReport?.sent !== sent) this.#lastReport = { sent, returned: this.warnIfIgnored('progress', sent) };
+    return this.#lastReport.returned;
+  }
+
+  protected override beforeDecision(): void {
+    void this.#reporter?.flush();
+  }
+
+  async #sendProgress(value: Buffer, options: CallOptions | undefined): Promise<void> {
+    const { connection, target } = this.#context;
+    const argument: ArgumentOf<'queue.progress'> = [this.id, this.deliveries, checkJobValueSize('progress', value)];
+    try {
+      await connection.runAt(target, 'queue.progress', argument, options, () => {});
+    } catch (error) {
+      if (!this.#isSettled) throw error;
+    }
+  }
+
+  /** True once this worker has acked, nacked or rejected the job, so that its progress no longer matters. */
+  get #isSettled(): boolean {
+    return this.isDecided || this.finalState === 'done' || this.finalState === 'back';
+  }
+
+  get #isUndecided(): boolean {
+    return this.finalState === undefined && !this.isDecided;
+  }
+
+  /** Like `Message.extend`, but never shortens the visibility timeout or the job timeout. */
+  protected override async extendVisibility(
+    visibility_ms: number | undefined,
+    options: CallOptions | undefined,
+  ): Promise<number> {
+    const start_ms = this.#context.connection.timers.now();
+    const requested_ms = checkVisibility(visibility_ms) || this.#limit_ms || VISIBILITY_MS_MAX;
+    const limit_ms = Math.max(requested_ms, Math.min(this.#deadline_ms, this.#reservedUntil_ms) - start_ms);
+    const extension_ms = Math.min(
+      this.#limit_ms === 0 ? Math.ceil(limit_ms) : visibilityFor(limit_ms),
+      VISIBILITY_MS_MAX,
+    );
+    await super.extendVisibility(extension_ms, options);
+    this.#reservedUntil_ms = Math.max(this.#reservedUntil_ms, start_ms + extension_ms);
+    if (this.#limit_ms > 0) this.#deadline_ms = Math.max(this.#deadline_ms, start_ms + limit_ms);
+    this.scheduleExtension();
+    return Math.ceil(limit_ms);
+  }
+
+  /** Aborts the handler's signal and stops extending the visibility timeout. */
+  abort(error: unknown): void {
+    this.stopExtending();
+    this.#abortReason ??= { error };
+    this.#abortController?.abort(error);
+  }
+
+  /** Aborts the signal of a removed job. Unlike `abort`, it still enforces `limit_ms` if the handler continues. */
+  cancel(error: ConcordError): void {
+    this.isRemoved = true;
+    this.#abortReason ??= { error };
+    this.#abortController?.abort(error);
+  }
+
+  /** Sets the timer for the next visibility extension or the job timeout. Does nothing if the message is settled. */
+  scheduleExtension(): void {
+    if (!this.#shouldExtend) return;
+    const left_ms = this.#deadline_ms - this.#context.connection.timers.now();
+    this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_FRACTION));
+  }
+
+  /** Checks with the cluster immediately, because the message may have been redelivered if the session has ended. */
+  sessionLost(): void {
+    if (!this.#shouldExtend) return;
+    this.#reservedUntil_ms = Math.min(
+      this.#reservedUntil_ms,
+      this.#context.connection.timers.now() + RECONFIRM_TIMEOUT_MS,
+    );
+    this.#setTimer(0);
+  }
+
+  stopExtending(): void {
+    this.#reservedUntil_ms = Number.NEGATIVE_INFINITY;
+    this.#context.connection.timers.clear(this.#timer);
+  }
+
+  get #shouldExtend(): boolean {
+    return this.finalState === undefined && !this.isDecided && this.#reservedUntil_ms !== Number.NEGATIVE_INFINITY;
+  }
+
+  #setTimer(ms: number): void {
+    this.#context.connection.timers.set(this.#timer, ms);
+  }
+
+  async #onTimer(): Promise<void> {
+    if (!this.#shouldExtend) return;
+    const now_ms = this.#context.connection.timers.now();
+    if (now_ms >= this.#deadline_ms) {
+      const error = new ConcordError(
+        'TIMEOUT',
+        `the handler of message ${this.id} did not finish within ${this.#limit_ms} ms (\`limit_ms\`)`,
+      );
+      this.abort(error);
+      this.#rejectOnTimeout?.(error);
+      return;
+    }
+    try {
+      // Try even after the visibility timeout: that succeeds unless the message was redelivered. The job timeout stays.
+      const left_ms = this.#limit_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#deadline_ms - now_ms);
+      await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS) });
+    } catch (error) {
+      if (this.finalState === 'lost') this.abort(error);
+      if (!this.#shouldExtend) return;
+      const isSessionExpired = error instanceof ConcordError && error.code === 'SESSION_EXPIRED';
+      if (this.#context.connection.timers.now() < this.#reservedUntil_ms)
+        this.#setTimer(isSessionExpired ? 0 : EXTEND_RETRY_MS);
+      else this.abort(this.#staleReceiptError(error));
+    }
+  }
+
+  #staleReceiptError(cause: unknown): ConcordError {
+    const error = new ConcordError(
+      'STALE_RECEIPT',
+      `message ${this.id} may have been redelivered to another worker: its visibility timeout could not be extended`,
+    );
+    error.cause = cause;
+    return error;
+  }
+}

@@ -1,0 +1,30 @@
+/** Calls an application's listeners so that their errors become process warnings and do not end the process. */
+import { ConcordError } from '../../errors.js';
+
+const { emitWarning } = process;
+
+/** Calls `listener`, which can be async. If it throws, emits a warning with `name`, such as "queue jobs: onFailure". */
+export function callListener<T>(name: string, listener: (argument: T) => unknown, argument: T): void {
+  try {
+    const result = listener(argument);
+    if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function')
+      Promise.resolve(result).catch((error: unknown) => emitErrorWarning(`${name} threw`, error));
+  } catch (error) {
+    emitErrorWarning(`${name} threw`, error);
+  }
+}
+
+export function emitErrorWarning(prefix: string, error: unknown): void {
+  emitWarning(`${prefix}: ${describeError(error)}`, { type: 'ConcordWarning' });
+}
+
+/** Applications can throw anything, including objects that cannot be converted to a string. */
+function describeError(error: unknown): string {
+  try {
+    if (!(error instanceof ConcordError)) return String(error);
+    // These error messages state the limit that was exceeded, and the error code's generic hint may name another limit.
+    return error.code === 'INVALID' || error.code === 'TOO_BIG' ? error.message : `${error.message}. ${error.hint}`;
+  } catch {
+    return 'a value that cannot be converted to a string';
+  }
+}

@@ -1,0 +1,120 @@
+/** Passes the session and its routes from the event loop to the keepalive thread, and reads back its renewals. */
+import type { Timer } from '../../platform/env.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { FrameWriter } from '../../wire/frame.js';
+import { addMessage } from '../../wire/message-codec.js';
+import type { Message } from '../../wire/messages.js';
+import type { KeepaliveRoute, KeepaliveSession, KeepaliveThread } from '../keepalive/renewer.js';
+import type { Queries } from './query.js';
+
+/** The clocks' resolution. To be safe, a keepalive from the keepalive thread counts as sent this much earlier. */
+const CLOCK_RESOLUTION_MS = 10;
+/** A constant id is enough, because each connection of the keepalive thread carries only one request. */
+const CORRELATION_ID = 1;
+const SECRET_REFRESH_INTERVAL_MS = 10_000;
+
+export class KeepaliveBridge {
+  readonly #thread: KeepaliveThread | undefined;
+  readonly #queries: Queries;
+  readonly #ttl_ms: number;
+  /** True once the application has requested a message, lock or permit, which it would lose with the session. */
+  #isActive = false;
+  #session = 0;
+  #renewalTimes: KeepaliveSession['renewed'] | undefined;
+  /** How far the keepalive thread's clock is ahead of the event loop's clock. */
+  #clockOffset_ms = 0;
+  #secretRefreshed_ms = 0;
+  #secretRefresh: Timer | undefined;
+
+  /** Without a `thread`, only the event loop renews the session. */
+  constructor(thread: KeepaliveThread | undefined, queries: Queries, ttl_ms: number) {
+    this.#thread = thread;
+    this.#queries = queries;
+    this.#ttl_ms = ttl_ms;
+    queries.links.watch(this);
+  }
+
+  /** When the keepalive thread sent its last acknowledged keepalive, by the event loop's clock. */
+  get threadRenewed_ms(): number {
+    const sent_us = this.#renewalTimes === undefined ? 0n : Atomics.load(this.#renewalTimes, 1);
+    return sent_us === 0n
+      ? Number.NEGATIVE_INFINITY
+      : Number(sent_us) / 1000 - this.#clockOffset_ms - CLOCK_RESOLUTION_MS;
+  }
+
+  /** Enables the keepalive thread. Called before the application acquires a message, lock or permit. */
+  activate(): void {
+    if (this.#isActive || this.#thread === undefined) return;
+    this.#isActive = true;
+    this.#updateThread();
+    this.#refreshSecret(this.#queries.timers.now());
+  }
+
+  /** `sent_ms` is when the request that opened the session was sent. */
+  beginSession(session: number, sent_ms: number): void {
+    if (this.#thread === undefined) return;
+    this.#session = session;
+    this.#renewalTimes = new BigInt64Array(new SharedArrayBuffer(2 * BigInt64Array.BYTES_PER_ELEMENT));
+    this.#clockOffset_ms = this.#thread.now() - this.#queries.timers.now();
+    this.#secretRefreshed_ms = sent_ms;
+    this.recordRenewal(sent_ms);
+    this.#updateThread();
+  }
+
+  /** Records that the event loop renewed the session with a keepalive that it sent at `sent_ms`. */
+  recordRenewal(sent_ms: number): void {
+    if (this.#renewalTimes !== undefined)
+      Atomics.store(this.#renewalTimes, 0, BigInt(Math.floor((sent_ms + this.#clockOffset_ms) * 1000)));
+    this.#refreshSecret(sent_ms);
+  }
+
+  /** Open connections survive a CA change, but the keepalive thread always reconnects and needs the new secret. */
+  #refreshSecret(now_ms: number): void {
+    if (
+      !this.#isActive ||
+      this.#renewalTimes === undefined ||
+      now_ms - this.#secretRefreshed_ms < SECRET_REFRESH_INTERVAL_MS
+    )
+      return;
+    this.#secretRefreshed_ms = now_ms;
+    this.#secretRefresh?.cancel();
+    this.#secretRefresh = this.#queries.links.identity?.source?.refresh(() => this.#updateThread());
+  }
+
+  onLinksChanged(): void {
+    this.#updateThread();
+  }
+
+  onLeaderChanged(group: string): void {
+    if (group === COORDINATION_GROUP) this.#updateThread();
+  }
+
+  endSession(): void {
+    if (this.#renewalTimes === undefined) return;
+    this.#renewalTimes = undefined;
+    this.#secretRefresh?.cancel();
+    if (this.#isActive) this.#thread?.keep(null);
+  }
+
+  #updateThread(): void {
+    if (!this.#isActive || this.#renewalTimes === undefined) return;
+    const ways = this.#queries.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): KeepaliveRoute => {
+      return { address, hello: encodeFrame(hello) };
+    });
+    this.#thread?.keep({
+      ttl_ms: this.#ttl_ms,
+      renewed: this.#renewalTimes,
+      ways,
+      trust: this.#queries.links.identity?.trust ?? null,
+      question: encodeFrame({ kind: 'keepalive', correlation: CORRELATION_ID, session: this.#session }),
+      yes: encodeFrame({ kind: 'answer', correlation: CORRELATION_ID, value: true }),
+    });
+  }
+}
+
+/** Encodes `message` into its own buffer, because posting a view to a thread copies the whole underlying buffer. */
+function encodeFrame(message: Message): Uint8Array {
+  const writer = new FrameWriter();
+  addMessage(writer, message);
+  return Uint8Array.from(writer.take() ?? []);
+}

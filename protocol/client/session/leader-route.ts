@@ -1,0 +1,104 @@
+/** Routes a lane's commands to the leader. Backs off after rejections, and probes each node if no leader is known. */
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { Backoff } from '../links/backoff.js';
+import type { Link } from '../links/link.js';
+import type { LinkPool } from '../links/links.js';
+import type { Call } from './call.js';
+import type { Session } from './session.js';
+
+/** Backoff before rejected commands are resent. Learning of a new leader ends the backoff immediately. */
+const BACKOFF_MS_MIN = 25;
+const BACKOFF_MS_MAX = 1000;
+
+export class LeaderRoute {
+  readonly #group: string;
+  readonly #links: LinkPool;
+  readonly #timers: TimerHeap;
+  readonly #follow: boolean;
+  readonly #backoff: Backoff;
+  readonly #backoffTimer: CallbackTimer;
+  #leader: Link | undefined;
+  #epoch = 0;
+  #consecutiveRejections = 0;
+  /** True if the next node can be probed for the leader, because a backoff has ended. */
+  #canProbe = false;
+  #probesLeft = 0;
+  #lastProbed: Link | undefined;
+
+  constructor(group: string, { queries, follow }: Session, onBackoffEnd: () => void) {
+    this.#group = group;
+    this.#links = queries.links;
+    this.#timers = queries.timers;
+    this.#follow = follow;
+    this.#backoff = new Backoff(queries.random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
+    this.#backoffTimer = new CallbackTimer(() => {
+      this.#canProbe = true;
+      this.#probesLeft = this.#links.all.length;
+      onBackoffEnd();
+    });
+  }
+
+  get leader(): Link | undefined {
+    return this.#leader;
+  }
+
+  get isBackingOff(): boolean {
+    return this.#backoffTimer.slot >= 0;
+  }
+
+  /** Returns true if the leader has changed. The backoff then ends, and the caller must resend its commands. */
+  refreshLeader(): boolean {
+    const leader = this.#links.leaderLink(this.#group);
+    const epoch = this.#links.epoch(this.#group);
+    const hasChanged = leader !== undefined && (leader !== this.#leader || epoch !== this.#epoch);
+    this.#leader = leader;
+    if (!hasChanged) return false;
+    this.#epoch = epoch;
+    this.#timers.clear(this.#backoffTimer);
+    return true;
+  }
+
+  /** Returns the link on which `call` can be sent now, or undefined if there is none. */
+  chooseLink(call: Call): Link | undefined {
+    if (!call.isLibraryOwned) {
+      const chosen =
+        call.node !== '' ? this.#links.get(call.node) : this.#follow ? undefined : this.#links.firstAvailable();
+      if (chosen !== undefined || !this.#follow) return chosen;
+    }
+    if (this.#leader !== undefined || !this.#canProbe) return this.#leader;
+    this.#canProbe = false;
+    this.#probesLeft--;
+    this.#lastProbed = this.#links.nextAfter(this.#lastProbed);
+    return this.#lastProbed;
+  }
+
+  /** Records that a command got a response on `link`, which shows that the link leads to the leader. */
+  recordSuccess(link: Link, term: number): void {
+    this.#consecutiveRejections = 0;
+    this.#backoff.reset();
+    if (link !== this.#leader) this.#links.recordLeader(this.#group, term, link);
+  }
+
+  /** Retries immediately after the first rejection, and with backoff after further consecutive rejections. */
+  scheduleRetry(): void {
+    if (this.isBackingOff) return;
+    if (this.#consecutiveRejections++ > 0) this.backOff();
+    else this.#timers.set(this.#backoffTimer, 0);
+  }
+
+  /** Moves on from a node with no replica and no known leader. Backs off only after all nodes were probed. */
+  probeNextNode(): void {
+    this.refreshLeader();
+    if (this.#probesLeft > 0) this.#canProbe = true;
+    else this.backOff();
+  }
+
+  backOff(): void {
+    if (!this.isBackingOff) this.#timers.set(this.#backoffTimer, this.#backoff.next());
+  }
+
+  /** Cancels the backoff without calling `onBackoffEnd`. */
+  cancelBackoff(): void {
+    this.#timers.clear(this.#backoffTimer);
+  }
+}

@@ -1,0 +1,351 @@
+/**
+ * Queries are requests without a sequence number. A query goes to one node at a time and fails over to the next, so it
+ * can run twice and must be idempotent.
+ */
+
+import { ConcordError } from '../../errors.js';
+import type { Env, Random } from '../../platform/env.js';
+import { CallbackTimer, type HeapTimer, TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import type { TraceHop } from '../../schema/trace-data.js';
+import type { Message, MessageOf } from '../../wire/messages.js';
+import { Backoff } from '../links/backoff.js';
+import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
+import { LinkPool } from '../links/links.js';
+import { subjectOf } from './call.js';
+import { abandonedQueryError, formatCallError, withSubject } from './call-errors.js';
+import type { HopTracer } from './hop-tracer.js';
+import { errorFromFailure, retryActionFor } from './retry-policy.js';
+
+/** Backoff between rounds, after a query has tried every eligible node. */
+const BACKOFF_MS_MIN = 25;
+const BACKOFF_MS_MAX = 1000;
+/**
+ * How long an at-most-once query is retried, including time that the machine sleeps. The node that received the query
+ * may drop its deduplication record 15 s later.
+ */
+const AT_MOST_ONCE_RETRY_MS = 45_000;
+/** The wire format stores a deadline in 32 bits. */
+const DEADLINE_MS_MAX = 2 ** 32 - 1;
+
+/** A query's request, routing rules and callbacks. */
+export interface QuerySpec {
+  /** The node that must respond, or '' for any node. */
+  readonly node: string;
+  /** The Raft group that the query is addressed to, or '' for none. */
+  readonly group: string;
+  readonly needsLeader: boolean;
+  /** If false, the query fails on a redirect or a missing route instead of retrying on another node. */
+  readonly follow: boolean;
+  /** True if the query changes state, so that its outcome is unknown if the response is lost. */
+  readonly hasEffect: boolean;
+  /** If true, an attempt without a response is retried only on the same node process, which can deduplicate it. */
+  readonly atMostOnce?: boolean;
+  buildMessage(correlation: number, deadline_ms: number): Message;
+  readonly tracer?: HopTracer | undefined;
+  /** `sent_ms` is the send time of the attempt that got the response. */
+  onResponse(response: MessageOf<'reply'> | MessageOf<'answer'>, link: Link, sent_ms: number): void;
+  onFailure(error: ConcordError): void;
+}
+
+/** A client's in-flight queries, and the links and timers that they use. */
+export class Queries {
+  readonly timers: TimerHeap;
+  readonly random: Random;
+  readonly links: LinkPool;
+  readonly inFlight = new Set<Query>();
+
+  constructor(
+    env: Env,
+    settings: { readonly cluster: string; readonly clientId: string; readonly idleChecks_max?: number },
+  ) {
+    this.timers = new TimerHeap(env.scheduler);
+    this.random = env.random;
+    this.links = new LinkPool(env, this.timers, settings);
+    this.links.watch(this);
+  }
+
+  onLinksChanged(): void {
+    for (const query of [...this.inFlight]) query.wake();
+  }
+
+  /** A failed connection attempt can mean that the only node able to serve a query is gone, so wake the queries. */
+  onLinkDown(_link: Link, wasUp: boolean): void {
+    if (!wasUp) this.onLinksChanged();
+  }
+
+  abandonAll(): void {
+    for (const query of [...this.inFlight]) query.abandon('CLOSED');
+  }
+
+  stop(): void {
+    this.links.stop();
+    this.timers.stop();
+  }
+}
+
+export class Query implements HeapTimer, LinkRequest {
+  at_ms = 0;
+  slot = UNSET_SLOT;
+  skipsGrace = false;
+  readonly #queries: Queries;
+  readonly #spec: QuerySpec;
+  readonly #backoff: Backoff;
+  readonly #backoffTimer = new CallbackTimer(() => {
+    this.#canProbe = true;
+    this.#trySend();
+    this.#canProbe = false;
+  });
+  /** Runs when a link can accept requests again. By then the query may have been sent elsewhere, or may have ended. */
+  readonly #onDrain = () => {
+    if (this.#correlation === 0 && this.#queries.inFlight.has(this)) this.#trySend();
+  };
+  readonly #started_ms: number;
+  /** Links that were tried since the last backoff. */
+  readonly #tried = new Set<Link>();
+  /** True right after a backoff, when a query that needs an unknown leader can try any node. */
+  #canProbe = false;
+  #leaderHint = '';
+  #link: Link | undefined;
+  /** The instance ID of the node process that received the last attempt. */
+  #instanceId = '';
+  #correlation = 0;
+  #flushCountAtSend = 0;
+  #hop: TraceHop | undefined;
+  #sent_ms = 0;
+  #inDoubtSince_ms = 0;
+  #lastRejection: ConcordError | undefined;
+  /** True if an earlier attempt may have run without returning a response. */
+  #isInDoubt = false;
+
+  /** Sends the first attempt immediately. */
+  constructor(queries: Queries, spec: QuerySpec, timeout_ms: number) {
+    this.#queries = queries;
+    this.#spec = spec;
+    this.#backoff = new Backoff(queries.random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
+    this.#started_ms = queries.timers.now();
+    queries.inFlight.add(this);
+    queries.timers.set(this, timeout_ms);
+    this.#trySend();
+  }
+
+  dependsOnGroup(group: string): boolean {
+    return this.#spec.group === group || this.#spec.group === '';
+  }
+
+  get hasEffect(): boolean {
+    return this.#spec.hasEffect;
+  }
+
+  /** True if the query changes nothing and is not about the session, so that only its caller needs the response. */
+  get isPlainRead(): boolean {
+    return !this.#spec.hasEffect && !this.#spec.needsLeader;
+  }
+
+  /** Reconsiders where to send the query after a link or a leader has changed. */
+  wake(): void {
+    const { group } = this.#spec;
+    if (this.#correlation === 0) {
+      this.#trySend();
+      return;
+    }
+    if (!this.#spec.needsLeader) return;
+    const leader = this.#queries.links.leaderLink(group);
+    if (leader === undefined || leader === this.#link) return;
+    // The node that received the query is no longer the leader, and may never respond.
+    this.#abandonAttempt();
+    this.#tried.clear();
+    this.#trySend();
+  }
+
+  /** Fails the query, unless it has already ended. */
+  abandon(reason: 'CANCELLED' | 'CLOSED'): void {
+    if (this.#queries.inFlight.has(this)) this.#fail(abandonedQueryError(reason, this.#isDefinite));
+  }
+
+  /** True if the query has had no effect and will have none. */
+  get #isDefinite(): boolean {
+    return !this.#spec.hasEffect || (!this.#isInDoubt && this.#correlation === 0);
+  }
+
+  /** Fails the query with `error`, marked as definite unless the query may have had an effect. */
+  #fail(error: ConcordError): void {
+    const { code, message, details } = error;
+    const definite = this.#isDefinite;
+    this.#end();
+    this.#spec.onFailure(new ConcordError(code, message, { definite, details }));
+  }
+
+  fire(): void {
+    const { node } = this.#spec;
+    const elapsed_ms = Math.round(this.#queries.timers.now() - this.#started_ms);
+    const problem = `no response${node === '' ? '' : ` from ${node}`} within ${elapsed_ms} ms`;
+    const subject = subjectOfQuery(this.#spec.buildMessage(0, 0));
+    if (!this.#isDefinite)
+      this.#fail(
+        new ConcordError(
+          'TIMEOUT',
+          formatCallError({ subject, isDefinite: false, releasesLateResult: false }, problem),
+        ),
+      );
+    else
+      this.#fail(
+        this.#lastRejection ?? this.#routingError() ?? new ConcordError('DEADLINE', withSubject(subject, problem)),
+      );
+  }
+
+  onResponse(response: NodeResponse, link: Link): void {
+    this.#correlation = 0;
+    this.#spec.tracer?.recordResponse(this.#hop, response);
+    switch (response.kind) {
+      case 'reply':
+      case 'answer':
+        this.#end();
+        this.#spec.onResponse(response, link, this.#sent_ms);
+        return;
+      case 'failure':
+        this.#onRejected(errorFromFailure(response), link);
+        return;
+      case 'pending':
+        this.#fail(
+          new ConcordError('INTERNAL', `node ${link.node} responded with PENDING to a request that cannot wait`),
+        );
+        return;
+      default:
+        response satisfies never;
+    }
+  }
+
+  onLost(_link: Link, flushCount: number): void {
+    this.#correlation = 0;
+    this.#spec.tracer?.recordLoss(this.#hop);
+    // A request that was never flushed to the socket cannot have run, so it is safe to send it to another node.
+    if (flushCount !== this.#flushCountAtSend) this.#isInDoubt = true;
+    const { hasEffect, node } = this.#spec;
+    if (hasEffect && node !== '' && this.#spec.atMostOnce !== true)
+      this.#fail(new ConcordError('UNREACHABLE', `lost the connection to ${node}`));
+    else this.#trySend();
+  }
+
+  #onRejected(error: ConcordError, link: Link): void {
+    const action = retryActionFor(error.code);
+    if (!error.definite) this.#isInDoubt = true;
+    const cannotRedirect = action === 'elsewhere' && (!this.#spec.follow || this.#isPinnedToWrongNode(error));
+    // After an indefinite error, a retry of an at-most-once query would only get the same error from the same node.
+    const isFinal = this.#spec.atMostOnce === true && !error.definite;
+    if (isFinal || cannotRedirect || (action !== 'elsewhere' && action !== 'again')) {
+      const { code, message, details } = error;
+      this.#fail(new ConcordError(code, message, { details }));
+      return;
+    }
+    this.#lastRejection = error;
+    const { group } = this.#spec;
+    const { leader } = error.details;
+    if (typeof leader === 'string') this.#leaderHint = leader;
+    if ((this.#spec.needsLeader && action === 'elsewhere') || (group !== '' && error.code === 'MOVED'))
+      this.#queries.links.recordRedirect(group, link, error);
+    this.#trySend();
+  }
+
+  /** True if the query is pinned to a node that cannot serve it, so that a retry would not help. */
+  #isPinnedToWrongNode({ code }: ConcordError): boolean {
+    return this.#spec.node !== '' && (code === 'MOVED' || code === 'NOT_LEADER');
+  }
+
+  /** Sends the query to the next eligible node, or backs off if there is none. */
+  #trySend(): void {
+    const { timers } = this.#queries;
+    const lostReason = this.#isBoundToInstance() ? this.#outcomeLostReason() : '';
+    if (lostReason !== '') {
+      this.#fail(new ConcordError('TIMEOUT', `${lostReason}; the call may have taken effect`));
+      return;
+    }
+    const link = this.#chooseLink();
+    if (link === undefined) {
+      this.#tried.clear();
+      const blocker = this.#spec.follow ? undefined : this.#routingError();
+      if (blocker !== undefined) {
+        this.#fail(blocker);
+        return;
+      }
+      if (this.#backoffTimer.slot === UNSET_SLOT) timers.set(this.#backoffTimer, this.#backoff.next());
+      return;
+    }
+    timers.clear(this.#backoffTimer);
+    if (!link.hasCapacity(this.#onDrain)) return;
+    const { group, needsLeader } = this.#spec;
+    this.#tried.add(link);
+    this.#link = link;
+    this.#instanceId = link.instanceId;
+    this.#sent_ms = timers.now();
+    if (!this.#isInDoubt) this.#inDoubtSince_ms = this.#sent_ms;
+    this.#correlation = link.register(this);
+    this.#flushCountAtSend = link.flushCount;
+    this.#hop = this.#spec.tracer?.recordSend(link, this.#correlation, needsLeader ? group : '');
+    const remaining_ms = Math.max(1, Math.min(Math.floor(this.at_ms - this.#sent_ms), DEADLINE_MS_MAX));
+    link.send(this.#spec.buildMessage(this.#correlation, remaining_ms));
+  }
+
+  /** True if an at-most-once query may have run, so that only the node process that received it knows the outcome. */
+  #isBoundToInstance(): boolean {
+    return this.#spec.atMostOnce === true && this.#isInDoubt;
+  }
+
+  /** Returns why the query's outcome can no longer be learned, or '' if its node can still report the outcome. */
+  #outcomeLostReason(): string {
+    const node = this.#link?.node ?? '';
+    if (this.#link?.isUp && this.#link.instanceId !== this.#instanceId)
+      return `node ${node} restarted before it responded`;
+    if (this.#link?.failure?.isPortClosed) return `lost the connection to ${node}, which no longer accepts connections`;
+    const isExpired = this.#queries.timers.now() - this.#inDoubtSince_ms >= AT_MOST_ONCE_RETRY_MS;
+    return isExpired ? `no response from ${node} within ${AT_MOST_ONCE_RETRY_MS / 1000} s` : '';
+  }
+
+  #chooseLink(): Link | undefined {
+    const { links } = this.#queries;
+    const { node, group } = this.#spec;
+    const ifUntried = (link: Link | undefined) => (link !== undefined && !this.#tried.has(link) ? link : undefined);
+    if (this.#isBoundToInstance()) return ifUntried(this.#link?.isUp ? this.#link : undefined);
+    if (node !== '') return ifUntried(links.get(node));
+    if (!this.#spec.needsLeader) {
+      const preferred = ifUntried(links.get(this.#leaderHint)) ?? ifUntried(links.readLink(group));
+      return preferred ?? links.firstAvailable(this.#tried);
+    }
+    const leader = links.leaderLink(group);
+    return leader === undefined && this.#canProbe ? links.nextAfter(this.#link) : ifUntried(leader);
+  }
+
+  /** Returns the error that explains why no eligible node is reachable, or undefined if one is. */
+  #routingError(): ConcordError | undefined {
+    const { links } = this.#queries;
+    const { node, group } = this.#spec;
+    if (this.#spec.needsLeader) {
+      const blocker = links.sendBlockerFor(group);
+      return blocker && new ConcordError(blocker.code, blocker.message, { details: blocker.details });
+    }
+    if (node !== '' && links.get(node) === undefined)
+      return new ConcordError('UNREACHABLE', `no connection to ${node}`);
+    if (links.firstAvailable() !== undefined) return undefined;
+    const { text, details } = links.unreachableReason;
+    return new ConcordError('UNREACHABLE', `no node of the cluster could be reached${text}`, { details });
+  }
+
+  #abandonAttempt(): void {
+    if (this.#correlation === 0) return;
+    this.#link?.forget(this.#correlation);
+    this.#correlation = 0;
+    this.#isInDoubt = true;
+  }
+
+  #end(): void {
+    this.#abandonAttempt();
+    this.#queries.timers.clear(this);
+    this.#queries.timers.clear(this.#backoffTimer);
+    this.#queries.inFlight.delete(this);
+  }
+}
+
+/** Returns the subject of a query for error messages, such as `queue jobs`, or '' if it has none. */
+function subjectOfQuery(message: Message): string {
+  if (message.kind === 'read') return subjectOf(message);
+  return message.kind === 'cache_read' || message.kind === 'cache_write' ? `key ${message.key}` : '';
+}

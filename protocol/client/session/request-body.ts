@@ -1,0 +1,46 @@
+/** Validates the argument of a command or read, and encodes it as the request body. */
+import { asBuffer, encode } from '../../encoding/codec.js';
+import { type Field, requestCodeOf } from '../../encoding/fields.js';
+import { bytesSize, MsgpackWriter } from '../../encoding/writer.js';
+import { ConcordError } from '../../errors.js';
+import { LIMITS } from '../../limits.js';
+import { OPERATIONS, type OperationName } from '../../schema/operations.js';
+
+/** @throws ConcordError INVALID or TOO_BIG */
+export function encodeRequestBody(name: OperationName, form: 'command' | 'read', rawArgument: unknown): Buffer {
+  const argument = Array.isArray(rawArgument) ? rawArgument.map(asBuffer) : rawArgument;
+  const operation: { form: string; argument: Field<unknown> } | undefined = OPERATIONS[name];
+  if (operation?.form !== form)
+    throw new ConcordError(
+      'INVALID',
+      `operation ${name} is not a ${form}: call it with cluster.${form === 'read' ? 'command' : 'read'}()`,
+    );
+  if (isSingleBuffer(argument)) checkLength(name, argument[0].length);
+  try {
+    operation.argument.check(argument);
+  } catch (error) {
+    const code = requestCodeOf(error) === 'TOO_BIG' ? 'TOO_BIG' : 'INVALID';
+    throw new ConcordError(code, `${name}: ${(error as Error).message}`);
+  }
+  const body = isSingleBuffer(argument) ? encodeSingleBuffer(argument[0]) : encode(argument);
+  checkLength(name, body.length);
+  return body;
+}
+
+function checkLength(name: OperationName, length: number): void {
+  if (length <= LIMITS.body_bytes_max) return;
+  throw new ConcordError(
+    'TOO_BIG',
+    `${name}: the request has ${length} bytes; the maximum is ${LIMITS.body_bytes_max}`,
+  );
+}
+
+/** True for an argument that is a single buffer, as in an enqueue, which is the most frequent command. */
+function isSingleBuffer(argument: unknown): argument is readonly [Buffer] {
+  return Array.isArray(argument) && argument.length === 1 && Buffer.isBuffer(argument[0]);
+}
+
+/** A faster equivalent of `encode([bytes])`. */
+function encodeSingleBuffer(bytes: Buffer): Buffer {
+  return new MsgpackWriter(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
+}

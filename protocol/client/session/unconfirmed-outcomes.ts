@@ -1,0 +1,114 @@
+/** Confirms in batches that the outcomes of pending commands have arrived, so that the Raft group can drop them. */
+
+import { encode } from '../../encoding/codec.js';
+import { LIMITS } from '../../limits.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { OPERATIONS } from '../../schema/operations.js';
+import type { CommandSpec } from './call.js';
+
+const CONFIRM_DELAY_MS = 20;
+
+/** Outcomes beyond this limit are never confirmed, so the Raft group keeps them until the session ends. */
+const UNCONFIRMED_MAX = 65_536;
+
+/** Whether a later command has implicitly confirmed a response. `soon`: a command in flight may confirm it. */
+export type ImplicitConfirmation = 'yes' | 'soon' | 'no';
+
+export interface ConfirmingLane {
+  submit(task: CommandSpec, onDone: (executed: boolean) => void): void;
+  confirmationOf(sequence: number): ImplicitConfirmation;
+}
+
+export class UnconfirmedOutcomes {
+  readonly #timers: TimerHeap;
+  readonly #lane: ConfirmingLane;
+  readonly #sequences = new Set<number>();
+  /** Sequence numbers of commands that got messages without waiting. The next command confirms them implicitly. */
+  readonly #deliveries = new Set<number>();
+  readonly #confirmTimer = new CallbackTimer(() => this.#onConfirmTimer());
+  /** The sequence numbers in the `lane.confirm` command in flight. At most one such command is in flight at a time. */
+  #inFlight: readonly number[] | undefined;
+
+  constructor(timers: TimerHeap, lane: ConfirmingLane) {
+    this.#timers = timers;
+    this.#lane = lane;
+  }
+
+  /** Records a received outcome, which needs an explicit `lane.confirm`. */
+  add(sequence: number): void {
+    if (this.#sequences.size < UNCONFIRMED_MAX) this.#sequences.add(sequence);
+    this.#scheduleConfirm();
+  }
+
+  /** Records a response with messages. The next command confirms it implicitly, or `lane.confirm` if none follows. */
+  addDelivery(sequence: number): void {
+    this.#deliveries.add(sequence);
+    this.#scheduleConfirm();
+  }
+
+  /**
+   * Sends a confirmation immediately. If `isImplicit` is true, any command confirms the response, so `sequence` is
+   * omitted. A failure is ignored, because it means that the session has ended.
+   */
+  confirmNow(sequence: number, isImplicit: boolean): void {
+    this.#submit(isImplicit ? [] : [sequence], () => {});
+  }
+
+  clear(): void {
+    this.#sequences.clear();
+    this.#deliveries.clear();
+    this.#inFlight = undefined;
+    this.#timers.clear(this.#confirmTimer);
+  }
+
+  /**
+   * Confirms all outcomes now. Calls `done` after these confirmations and all earlier commands have completed. If
+   * `force` is true, sends a command even if there is nothing to confirm.
+   */
+  flush(force: boolean, done: () => void): void {
+    const sequences = [...new Set([...(this.#inFlight ?? []), ...this.#sequences, ...this.#deliveries])];
+    this.clear();
+    const submitFrom = (offset: number): void => {
+      const isDone = offset >= sequences.length && !(force && offset === 0);
+      if (isDone) done();
+      else
+        this.#submit(sequences.slice(offset, offset + LIMITS.window_max), () => submitFrom(offset + LIMITS.window_max));
+    };
+    submitFrom(0);
+  }
+
+  #scheduleConfirm(): void {
+    if (this.#inFlight === undefined && this.#confirmTimer.slot === UNSET_SLOT)
+      this.#timers.set(this.#confirmTimer, CONFIRM_DELAY_MS);
+  }
+
+  #onConfirmTimer(): void {
+    for (const sequence of this.#deliveries) {
+      const confirmation = this.#lane.confirmationOf(sequence);
+      if (confirmation === 'no') this.#sequences.add(sequence);
+      if (confirmation !== 'soon') this.#deliveries.delete(sequence);
+    }
+    if (this.#sequences.size > 0) this.#confirmBatch();
+    else if (this.#deliveries.size > 0) this.#scheduleConfirm();
+  }
+
+  #confirmBatch(): void {
+    const sequences = [...this.#sequences].slice(0, LIMITS.window_max);
+    for (const sequence of sequences) this.#sequences.delete(sequence);
+    this.#inFlight = sequences;
+    this.#submit(sequences, (executed) => {
+      if (this.#inFlight !== sequences) return;
+      this.#inFlight = undefined;
+      if (!executed) for (const sequence of sequences) this.#sequences.add(sequence);
+      if (this.#sequences.size + this.#deliveries.size > 0) this.#scheduleConfirm();
+    });
+  }
+
+  #submit(sequences: readonly number[], onDone: (executed: boolean) => void): void {
+    const body = encode([sequences]);
+    this.#lane.submit(
+      { operation: OPERATIONS['lane.confirm'].number, name: '', body, fence: '', toResult: () => null },
+      onDone,
+    );
+  }
+}

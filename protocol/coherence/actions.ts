@@ -1,0 +1,57 @@
+/** The settings of a cache controller, and the actions (I/O) that the controller requests from its host. */
+import type { LineState } from '../schema/services/cache.js';
+import type { LineRecord } from './cache-line.js';
+
+export interface ControllerSettings {
+  readonly lines_max: number;
+  /** Approximate limit on the total size of keys and values. */
+  readonly bytes_max: number;
+  readonly policy: EvictionPolicyName;
+  /** False for a read-only cache, which holds only shared copies of keys. */
+  readonly canOwn: boolean;
+  /** Maximum time that a write stays only in this cache and its backup replica before a flush to the shard. */
+  readonly flush_ms: number;
+}
+
+export type EvictionPolicyName = 'lru' | 'sieve';
+
+/** `S`: a shared copy. `E`: ownership if no other cache has the key, otherwise a shared copy. `X`: ownership. */
+export type TakeMode = 'S' | 'E' | 'X';
+
+/** Work that a cache controller passes to its host. `R` is the host's request type, returned with each result. */
+export type CacheAction<R> =
+  | { readonly kind: 'take'; readonly key: string; readonly mode: TakeMode; readonly backup: number }
+  | GiveAction
+  | { readonly kind: 'record'; readonly key: string; readonly backup: number; readonly record: LineRecord }
+  | { readonly kind: 'tell'; readonly request: R; readonly record: LineRecord; readonly state: LineState }
+  /** A conditional write failed. `record` is the key's current value and version. */
+  | { readonly kind: 'refuse'; readonly request: R; readonly record: LineRecord }
+  /** Fails a request because the cache's session has ended. If `definite` is true, the request had no effect. */
+  | { readonly kind: 'drop'; readonly request: R; readonly definite: boolean }
+  /** Clients that read this key from this cache must read it again. */
+  | { readonly kind: 'invalidated'; readonly key: string };
+
+/** Relinquishes or flushes a cache line. `keep` is the resulting state: I (none), S (copy) or E (flush only). */
+export interface GiveAction {
+  readonly kind: 'give';
+  readonly key: string;
+  readonly grant: number;
+  readonly keep: 'I' | 'S' | 'E';
+  /** If `keep` is E: the session of the cache that the shard must record as the key's backup replica. */
+  readonly backup: number;
+  /** The value to write back, or null if the shard already has the newest version. */
+  readonly record: LineRecord | null;
+}
+
+/** A shard's response to a cache's request for a key (`line.take`). */
+export interface LineGrant {
+  /** The grant ID. 0 if the key has too many copies: waiting reads can use the value, but it is not cached. */
+  readonly grant: number;
+  readonly state: 'S' | 'E';
+  readonly value: Buffer | null;
+  readonly version: number;
+  /** Time until the value expires, or 0 if it never expires. */
+  readonly expire_left_ms: number;
+  /** The session of the cache that the shard has recorded as the key's backup replica, or 0 for none. */
+  readonly backup: number;
+}

@@ -1,0 +1,99 @@
+/** A cache line: one cache's copy of one key, with its MESI state and its waiting requests. */
+import type { LineState } from '../schema/services/cache.js';
+
+/** One version of a key's value, with its expiry. */
+export interface LineRecord {
+  /** The value as MessagePack, or null if the key does not exist. */
+  readonly value: Buffer | null;
+  /** Increases with every write of the key, even if the key was deleted in between. */
+  readonly version: number;
+  /** The monotonic time until which the value can be served, or Infinity if it never expires. */
+  readonly until_ms: number;
+  /**
+   * Set if the expiry came with the shard's grant. Only the shard has the exact expiry; this cache knows that the value
+   * expires between `until_ms` and this monotonic time.
+   */
+  readonly latest_ms?: number;
+}
+
+/**
+ * A write that is not yet in the shard or the backup replica, or a conflict that such a write caused. `request` is
+ * undefined if no caller is waiting.
+ */
+export interface UnconfirmedWrite<R> {
+  readonly record: LineRecord;
+  readonly request: R | undefined;
+  readonly isConflict: boolean;
+}
+
+const ABSENT_RECORD: LineRecord = { value: null, version: 0, until_ms: Number.POSITIVE_INFINITY };
+
+/** Only the cache controller and the eviction policy change a cache line's fields. */
+export class CacheLine<R = unknown> {
+  readonly key: string;
+  state: LineState = 'I';
+  /** The ID of the shard's grant, which identifies this copy of the key in messages to and from the shard. */
+  grant = 0;
+  /** The record that reads return: the newest one that would survive the loss of this process. */
+  safe = ABSENT_RECORD;
+  newest = ABSENT_RECORD;
+  /** The newest versions that the shard and the backup replica are known to have. */
+  flushedVersion = 0;
+  backupVersion = 0;
+  /** The session of the backup replica that the shard has recorded, or 0. Only that replica's acks are valid. */
+  backup = 0;
+  /**
+   * The monotonic time until which a shared copy of the shard's value can be served after this cache relinquishes
+   * ownership. Infinity after a local write.
+   */
+  copyUntil_ms = Number.POSITIVE_INFINITY;
+  /** The version whose flush to the shard is in flight, or 0 for none. */
+  flushingVersion = 0;
+  /** The monotonic time since which the shard's value has been out of date. */
+  dirtySince_ms = 0;
+  /** The pending request to the shard: its mode ('' for none), its time, and how many reads were waiting then. */
+  takeMode: '' | 'S' | 'X' = '';
+  takeSent_ms = 0;
+  readsBeforeTake = 0;
+  writesBeforeTake = 0;
+  /** The highest grant ID that the shard has recalled. */
+  recalledGrant = 0;
+  recalledTo: 'S' | 'I' = 'S';
+  /** True if the cache line will be evicted as soon as the shard or the backup replica has all its writes. */
+  isEvicting = false;
+  reads: R[] = [];
+  writes: { readonly change: CacheWrite; readonly request: R }[] = [];
+  unconfirmed: UnconfirmedWrite<R>[] = [];
+  /** Memoizes the decoded value, so that each record is decoded at most once. */
+  decoded: unknown;
+  decodedFrom: LineRecord | undefined;
+  /** Memoizes the encoded response to a cache hit, with the record and state from which it was built. */
+  response: Buffer | undefined;
+  responseRecord: LineRecord | undefined;
+  responseState: LineState | undefined;
+
+  /** State of the eviction policy: list membership, the SIEVE visited flag, and the links of the list. */
+  isListed = false;
+  isVisited = false;
+  newer: CacheLine<R> | undefined;
+  older: CacheLine<R> | undefined;
+
+  constructor(key: string) {
+    this.key = key;
+  }
+
+  get isOwned(): boolean {
+    return this.state === 'E' || this.state === 'M';
+  }
+}
+
+/** A write's precondition: the key has this version (0: the key does not exist) or this value. */
+export type WriteCondition = readonly ['version', number] | readonly ['value', Buffer | null];
+
+export interface CacheWrite {
+  /** The new value, or null to delete the key. */
+  readonly value: Buffer | null;
+  /** Time until the key expires. 0 means never, and null keeps the key's current expiry. */
+  readonly expire_ms: number | null;
+  readonly condition: WriteCondition | null;
+}

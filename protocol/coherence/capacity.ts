@@ -1,0 +1,80 @@
+/** Tracks the number and size of a cache's lines, and selects the cache line to evict when a limit is exceeded. */
+import type { EvictionPolicyName } from './actions.js';
+import type { CacheLine } from './cache-line.js';
+import { type EvictionPolicy, LruPolicy, SievePolicy } from './eviction-policy.js';
+
+/** Approximate memory that a cache line uses in addition to its key and value. */
+const LINE_OVERHEAD_BYTES = 300;
+
+export class CacheCapacity<R> {
+  lines_max: number;
+  bytes_max: number;
+  #policyName: EvictionPolicyName;
+  #policy: EvictionPolicy<R>;
+  #bytes = 0;
+
+  constructor(lines_max: number, bytes_max: number, policy: EvictionPolicyName) {
+    this.lines_max = lines_max;
+    this.bytes_max = bytes_max;
+    this.#policyName = policy;
+    this.#policy = createPolicy(policy);
+  }
+
+  get policy(): EvictionPolicyName {
+    return this.#policyName;
+  }
+
+  /** Approximate total size of the cached keys and values. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Switches the eviction policy, and preserves the eviction order of the cache lines. */
+  set policy(name: EvictionPolicyName) {
+    this.#policyName = name;
+    const previous = this.#policy;
+    this.#policy = createPolicy(name);
+    for (let line = previous.victim(); line !== undefined; line = previous.victim()) {
+      previous.remove(line);
+      this.#policy.add(line);
+    }
+  }
+
+  add(line: CacheLine<R>): void {
+    this.#policy.add(line);
+    this.#bytes += sizeOf(line);
+  }
+
+  remove(line: CacheLine<R>): void {
+    if (!line.isListed) return;
+    this.#policy.remove(line);
+    this.#bytes -= sizeOf(line);
+  }
+
+  touch(line: CacheLine<R>): void {
+    if (line.isListed) this.#policy.touch(line);
+  }
+
+  /** Updates the byte count. Must be called before `value` replaces the cache line's current value. */
+  accountForValue(line: CacheLine<R>, value: Buffer | null): void {
+    if (line.isListed) this.#bytes += bytesOf(value) - bytesOf(line.newest.value);
+  }
+
+  /** Returns the cache line to evict next, or undefined if the cache is within its limits. */
+  nextToEvict(): CacheLine<R> | undefined {
+    const isOverLimit = this.#policy.size > this.lines_max || this.#bytes > this.bytes_max;
+    return isOverLimit ? this.#policy.victim() : undefined;
+  }
+}
+
+function createPolicy<R>(name: EvictionPolicyName): EvictionPolicy<R> {
+  return name === 'sieve' ? new SievePolicy() : new LruPolicy();
+}
+
+function sizeOf({ key, newest }: CacheLine): number {
+  return LINE_OVERHEAD_BYTES + key.length + bytesOf(newest.value);
+}
+
+function bytesOf(value: Buffer | null): number {
+  return value?.length ?? 0;
+}

@@ -1,0 +1,608 @@
+/**
+ * The cache's MESI state machine, with no clock, connection or promise: events in, actions out. It holds a cache line
+ * for each key that a shard has granted, and follows `TRANSITIONS`. A write is invisible until it is safe: stored in
+ * the shard, or in the backup replica that the shard has recorded for the key. Until then, reads get the previous
+ * value.
+ */
+import { discountClockDrift } from '../platform/clock.js';
+import type { LineChangeCause, LineState } from '../schema/services/cache.js';
+import type { CacheAction, ControllerSettings, EvictionPolicyName, GiveAction, LineGrant } from './actions.js';
+import { CacheLine, type CacheWrite, type LineRecord, type WriteCondition } from './cache-line.js';
+import { CacheCapacity } from './capacity.js';
+import { CacheHistory } from './history.js';
+import { TRANSITIONS } from './transitions.js';
+
+/** Evicted clean cache lines are relinquished in a batch, after this delay or at `GIVE_BATCH_MAX` cache lines. */
+const GIVE_DELAY_MS = 1000;
+const GIVE_BATCH_MAX = 1000;
+const EXPIRY_SCAN_INTERVAL_MS = 1000;
+
+export class CacheController<R> {
+  readonly history = new CacheHistory();
+  readonly #lines = new Map<string, CacheLine<R>>();
+  readonly #canOwn: boolean;
+  #flush_ms: number;
+  readonly #capacity: CacheCapacity<R>;
+  #actions: CacheAction<R>[] = [];
+  /** True while the cache's session cannot have expired, by this process's clock. */
+  #hasLease = false;
+  /** The session of the cache that shards should record as backup replica, or 0 if there is none. */
+  #backupSession = 0;
+  /** Grant IDs, by key, of evicted clean cache lines that have not been relinquished to their shards yet. */
+  readonly #evictedGrants = new Map<string, number>();
+  #giveDue_ms = Number.POSITIVE_INFINITY;
+  /** Cache lines that are newer than the shard's value and have no flush in flight, oldest first. */
+  readonly #dirtyLines = new Set<CacheLine<R>>();
+  readonly #expiringLines = new Set<CacheLine<R>>();
+  #expiryScanDue_ms = Number.POSITIVE_INFINITY;
+
+  constructor(settings: ControllerSettings) {
+    this.#canOwn = settings.canOwn;
+    this.#flush_ms = settings.flush_ms;
+    this.#capacity = new CacheCapacity(settings.lines_max, settings.bytes_max, settings.policy);
+  }
+
+  // ---- client requests
+
+  /** Returns the cache line if a read can use its value immediately. The caller must have checked the lease. */
+  tryHit(key: string, now_ms: number): CacheLine<R> | undefined {
+    const line = this.#lines.get(key);
+    if (line === undefined || line.state === 'I' || now_ms >= line.safe.until_ms || !this.#hasLease) return undefined;
+    this.history.counts.hits++;
+    this.#capacity.touch(line);
+    return line;
+  }
+
+  /** Queues a read that missed the cache. Concurrent reads of one key share a single request to the shard. */
+  read(key: string, request: R, now_ms: number): void {
+    this.history.counts.misses++;
+    const line = this.#ensureLine(key);
+    line.reads.push(request);
+    this.#advance(line, now_ms);
+  }
+
+  /** Runs or queues a write. After a recall, writes wait for the next grant, so that other caches do not starve. */
+  write(key: string, change: CacheWrite, request: R, now_ms: number): void {
+    this.history.counts.writes++;
+    const line = this.#ensureLine(key);
+    line.writes.push({ change, request });
+    if (!this.#isRecalled(line)) this.#applyWrites(line, now_ms);
+    this.#advance(line, now_ms);
+    // The new value can be larger than the old one and exceed the cache's byte limit.
+    this.#evictExcess(now_ms);
+  }
+
+  /** Returns false if this cache does not hold the key. */
+  evict(key: string, now_ms: number): boolean {
+    const line = this.#lines.get(key);
+    if (line === undefined || line.state === 'I') return false;
+    this.history.counts.evictions++;
+    this.#evictLine(line, now_ms);
+    return true;
+  }
+
+  /** Evicts all dirty cache lines and up to `max` others. Eviction is complete when `heldCount` is 0. */
+  evictAll(now_ms: number, max = Number.POSITIVE_INFINITY): void {
+    for (const line of [...this.#dirtyLines]) this.#evictLine(line, now_ms);
+    let remaining = max;
+    for (const line of this.#lines.values()) {
+      if (line.state === 'I') continue;
+      if (!line.isEvicting && remaining-- <= 0) break;
+      this.#evictLine(line, now_ms);
+    }
+    this.#giveAllEvicted();
+  }
+
+  /** Flushes the unflushed writes of `key` to its shard, or those of all keys if `key` is undefined. */
+  flush(key: string | undefined, now_ms: number): void {
+    for (const line of [...this.#dirtyLines])
+      if (key === undefined || line.key === key) {
+        line.dirtySince_ms = Number.NEGATIVE_INFINITY;
+        this.#advance(line, now_ms);
+      }
+  }
+
+  get lines_max(): number {
+    return this.#capacity.lines_max;
+  }
+
+  resize(lines_max: number, now_ms: number, bytes_max = this.#capacity.bytes_max): void {
+    Object.assign(this.#capacity, { lines_max, bytes_max });
+    this.#evictExcess(now_ms);
+  }
+
+  get policy(): EvictionPolicyName {
+    return this.#capacity.policy;
+  }
+
+  setPolicy(name: EvictionPolicyName): void {
+    this.#capacity.policy = name;
+  }
+
+  // ---- events from shards
+
+  onGrant(key: string, { grant, state, value, version, expire_left_ms, backup }: LineGrant, now_ms: number): void {
+    const line = this.#lines.get(key);
+    if (line === undefined || line.takeMode === '') return;
+    if (grant === 0) {
+      // The key has too many copies already, so waiting reads get the value but it is not cached.
+      line.takeMode = '';
+      const record = { value, version, until_ms: now_ms };
+      for (const request of line.reads.splice(0, line.readsBeforeTake))
+        this.#actions.push({ kind: 'tell', request, record, state: 'I' });
+      this.#advance(line, now_ms);
+      return;
+    }
+    // The shard measured the value's remaining lifetime at some point between the request and now.
+    line.copyUntil_ms =
+      expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.takeSent_ms + discountClockDrift(expire_left_ms);
+    const record = { value, version, until_ms: line.copyUntil_ms };
+    const cause = line.takeMode === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
+    this.#untrack(line);
+    line.takeMode = '';
+    line.grant = grant;
+    line.safe = line.newest = expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
+    line.flushedVersion = version;
+    line.backupVersion = 0;
+    line.backup = backup;
+    line.flushingVersion = 0;
+    line.isEvicting = false;
+    this.#transition(line, state, cause, now_ms);
+    this.#track(line);
+    // Reads that were waiting when the key was requested get this value, even if it is about to expire.
+    this.#serveReads(line, line.readsBeforeTake);
+    this.#applyWrites(line, now_ms, line.writesBeforeTake);
+    this.#advance(line, now_ms);
+    this.#evictExcess(now_ms);
+  }
+
+  /** Returns the requests that were waiting for the key, which the host must fail. */
+  onGrantRejected(key: string): R[] {
+    const line = this.#lines.get(key);
+    if (line === undefined) return [];
+    line.takeMode = '';
+    return this.#abandonRequestsOf(line);
+  }
+
+  /** Requests the key from its shard again if reads or writes are still waiting for it. */
+  onGrantTimeout(key: string, now_ms: number): void {
+    const line = this.#lines.get(key);
+    if (line === undefined) return;
+    line.takeMode = '';
+    this.#advance(line, now_ms);
+  }
+
+  /** Removes and returns all reads and writes that are waiting for a cache line. */
+  abandonRequests(): R[] {
+    return [...this.#lines.values()].flatMap((line) => this.#abandonRequestsOf(line));
+  }
+
+  /** Another cache wants to read (`to` is S) or write (I) the key. A recall can repeat, or precede its grant. */
+  onRecall(key: string, grant: number, to: 'S' | 'I', now_ms: number): void {
+    if (this.#evictedGrants.get(key) === grant) {
+      this.#giveEvicted(key, grant);
+      return;
+    }
+    const line = this.#lines.get(key);
+    if (line === undefined || (line.takeMode === '' && grant !== line.grant)) return;
+    if (grant < line.recalledGrant || (grant === line.recalledGrant && to === 'S')) return;
+    line.recalledGrant = grant;
+    line.recalledTo = to;
+    // The shard's expiry can be later than the owning cache's, by the time that the write-back spent in transit.
+    this.#deleteIfExpired(line, now_ms);
+    this.#advance(line, now_ms);
+  }
+
+  /** Called when the shard has stored `version` and has recorded `backup` as the key's backup replica. */
+  onFlushed(key: string, grant: number, version: number, backup: number, now_ms: number): void {
+    const line = this.#lines.get(key);
+    if (line === undefined || line.grant !== grant || !line.isOwned) return;
+    line.flushedVersion = Math.max(line.flushedVersion, version);
+    line.flushingVersion = 0;
+    const isNewBackup = line.backup !== backup;
+    line.backup = backup;
+    if (line.flushedVersion < line.newest.version) {
+      this.#markDirty(line, now_ms);
+      // The new backup replica does not have the writes that were made since the flush was sent.
+      if (isNewBackup && backup !== 0) this.#actions.push({ kind: 'record', key, backup, record: line.newest });
+    } else if (line.state === 'M') this.#transition(line, 'E', 'flush', now_ms);
+    this.#ackSafeWrites(line);
+    this.#advance(line, now_ms);
+  }
+
+  /** A backup replica has `version`. Ignored unless it is the replica that the shard has recorded for the key. */
+  onBackupAck(key: string, backup: number, version: number, now_ms: number): void {
+    const line = this.#lines.get(key);
+    if (line === undefined || !line.isOwned || line.backup !== backup || version > line.newest.version) return;
+    line.backupVersion = Math.max(line.backupVersion, version);
+    this.#ackSafeWrites(line);
+    this.#advance(line, now_ms);
+  }
+
+  // ---- session events
+
+  onLeaseValid(now_ms: number): void {
+    this.#hasLease = true;
+    for (const line of [...this.#lines.values()]) {
+      if (line.reads.length === 0 && line.writes.length === 0) continue;
+      this.#applyWrites(line, now_ms);
+      this.#advance(line, now_ms);
+    }
+  }
+
+  /** Suspends reads and writes but keeps all cache lines, which are still valid if the session is then renewed. */
+  onLeaseUncertain(): void {
+    this.#hasLease = false;
+  }
+
+  onSessionEnded(now_ms: number): void {
+    this.#hasLease = false;
+    // Unsent actions would run in the next session, which would get cache lines that this controller does not track.
+    this.#actions = this.#actions.filter((action) => action.kind !== 'take' && action.kind !== 'give');
+    for (const line of this.#lines.values()) {
+      for (const { request, isConflict } of line.unconfirmed)
+        if (request !== undefined) this.#actions.push({ kind: 'drop', request, definite: isConflict });
+      for (const request of line.reads) this.#actions.push({ kind: 'drop', request, definite: true });
+      for (const { request } of line.writes) this.#actions.push({ kind: 'drop', request, definite: true });
+      if (line.state === 'I') continue;
+      this.#untrack(line);
+      this.#transition(line, 'I', 'end', now_ms);
+      this.#actions.push({ kind: 'invalidated', key: line.key });
+    }
+    this.#lines.clear();
+    this.#evictedGrants.clear();
+    this.#giveDue_ms = Number.POSITIVE_INFINITY;
+  }
+
+  // ---- backup replica
+
+  /** Sets the backup replica (0: none). A shard learns of the change with the next flush of each cache line. */
+  setBackupReplica(session: number, now_ms: number): void {
+    this.#backupSession = session;
+    for (const line of [...this.#dirtyLines]) this.#advance(line, now_ms);
+  }
+
+  // ---- timers and status
+
+  /** The monotonic time, in ms, at which `tick` next has work to do. */
+  deadline(): number {
+    const [oldest] = this.#dirtyLines;
+    const flush_ms = oldest === undefined ? Number.POSITIVE_INFINITY : oldest.dirtySince_ms + this.#flush_ms;
+    return Math.min(flush_ms, this.#giveDue_ms, this.#expiryScanDue_ms);
+  }
+
+  tick(now_ms: number): void {
+    if (now_ms >= this.#giveDue_ms) this.#giveAllEvicted();
+    for (const line of [...this.#dirtyLines]) {
+      if (now_ms < line.dirtySince_ms + this.#flush_ms) break;
+      this.#advance(line, now_ms);
+    }
+    if (now_ms < this.#expiryScanDue_ms) return;
+    for (const line of [...this.#expiringLines])
+      if (line.isOwned && line.newest.latest_ms === undefined) this.#deleteIfExpired(line, now_ms);
+      // Evict an expired value: it is never served, and the next cache that writes the key then needs no recall.
+      else if (line.takeMode === '' && now_ms >= line.newest.until_ms) this.#evictLine(line, now_ms);
+    this.#expiryScanDue_ms = this.#expiringLines.size > 0 ? now_ms + EXPIRY_SCAN_INTERVAL_MS : Number.POSITIVE_INFINITY;
+  }
+
+  /** Removes and returns the pending actions, which the host must perform in order. */
+  drainActions(): CacheAction<R>[] {
+    if (this.#actions.length === 0) return this.#actions;
+    const actions = this.#actions;
+    this.#actions = [];
+    return actions;
+  }
+
+  /** The actions that relinquish or flush cache lines and that the host has not collected yet. */
+  get pendingGives(): readonly GiveAction[] {
+    return this.#actions.filter((action) => action.kind === 'give');
+  }
+
+  get hasWaitingRequests(): boolean {
+    for (const { reads, writes } of this.#lines.values()) if (reads.length > 0 || writes.length > 0) return true;
+    return false;
+  }
+
+  /** The number of cache lines that the shards consider held by this cache. */
+  get heldCount(): number {
+    const { M, E, S } = this.history.linesByState;
+    return M + E + S + this.#evictedGrants.size;
+  }
+
+  get isAwaitingGrant(): boolean {
+    for (const { takeMode } of this.#lines.values()) if (takeMode !== '') return true;
+    return false;
+  }
+
+  /** True if every acknowledged write is stored in its shard or in the current backup replica. */
+  get isBackedUp(): boolean {
+    if (this.history.linesByState.M === 0) return true;
+    for (const { state, safe, flushedVersion, backup } of this.#lines.values())
+      if (state === 'M' && safe.version > flushedVersion && (backup === 0 || backup !== this.#backupSession))
+        return false;
+    return true;
+  }
+
+  /** Approximate total size of the cached keys and values. */
+  get bytes(): number {
+    return this.#capacity.bytes;
+  }
+
+  /** The MESI state to display for `key`, or undefined if this cache has no record of the key. */
+  stateOf(key: string): LineState | undefined {
+    const line = this.#lines.get(key);
+    if (line !== undefined && line.state !== 'I') return line.state;
+    return line !== undefined || this.history.invalidatedKeys.has(key) ? 'I' : undefined;
+  }
+
+  /** Lists the held cache lines and then the recently invalidated keys. If `key` is set, lists only that key. */
+  *list(key?: string): Generator<readonly [key: string, state: LineState, version: number, backup: number]> {
+    const match = key === undefined ? undefined : this.#lines.get(key);
+    const lines = key === undefined ? this.#lines.values() : match === undefined ? [] : [match];
+    for (const line of lines) if (line.state !== 'I') yield [line.key, line.state, line.safe.version, line.backup];
+    for (const invalidatedKey of this.history.invalidatedKeys)
+      if (key === undefined || invalidatedKey === key) yield [invalidatedKey, 'I', 0, 0];
+  }
+
+  // ---- processing of a single cache line
+
+  #ensureLine(key: string): CacheLine<R> {
+    let line = this.#lines.get(key);
+    if (line === undefined) {
+      line = new CacheLine(key);
+      this.#lines.set(key, line);
+    }
+    return line;
+  }
+
+  #abandonRequestsOf(line: CacheLine<R>): R[] {
+    const requests = [...line.reads, ...line.writes.map(({ request }) => request)];
+    line.reads = [];
+    line.writes = [];
+    // Later reads must not use the grant in flight, because another cache may write the key before they start.
+    line.readsBeforeTake = 0;
+    line.writesBeforeTake = 0;
+    this.#dropIfUnused(line);
+    return requests;
+  }
+
+  /** Does all work that the cache line's state currently allows. Called after every event on the cache line. */
+  #advance(line: CacheLine<R>, now_ms: number): void {
+    if (line.reads.length > 0 && this.#hasLease && line.state !== 'I') {
+      if (line.isOwned) this.#deleteIfExpired(line, now_ms);
+      if (now_ms < line.safe.until_ms) this.#serveReads(line, line.reads.length);
+    }
+    if (line.isOwned && mayHaveExpired(line.newest, now_ms) && line.reads.length + line.writes.length > 0) {
+      // Only the shard knows whether the value has expired, so relinquish the cache line and request it again.
+      this.#capacity.remove(line);
+      line.isEvicting = true;
+    }
+    this.#flushIfDue(line, now_ms);
+    this.#relinquishIfDue(line, now_ms);
+    this.#requestIfNeeded(line, now_ms);
+    this.#dropIfUnused(line);
+  }
+
+  #serveReads(line: CacheLine<R>, count: number): void {
+    for (const request of line.reads.splice(0, count))
+      this.#actions.push({ kind: 'tell', request, record: line.safe, state: line.state });
+  }
+
+  /**
+   * Applies the queued writes if this cache owns the key. The first `earlyCount` writes began before the shard's grant,
+   * so they can use the granted value even if it has expired since.
+   */
+  #applyWrites(line: CacheLine<R>, now_ms: number, earlyCount = 0): void {
+    if (!this.#hasLease || TRANSITIONS[line.state].write.does !== 'change') return;
+    this.#deleteIfExpired(line, now_ms);
+    let count = 0;
+    for (const { change, request } of line.writes) {
+      const { newest } = line;
+      if (change.condition !== null && count >= earlyCount && mayHaveExpired(newest, now_ms)) break;
+      count++;
+      const isMet = isConditionMet(change.condition, newest);
+      // Deleting a key that does not exist needs no new version and no flush.
+      if (isMet && (change.value !== null || newest.value !== null)) this.#setValue(line, change, request, now_ms);
+      else line.unconfirmed.push({ record: newest, request, isConflict: !isMet });
+    }
+    line.writes = count === line.writes.length ? [] : line.writes.slice(count);
+    this.#capacity.touch(line);
+    this.#ackSafeWrites(line);
+  }
+
+  #setValue(
+    line: CacheLine<R>,
+    { value, expire_ms }: Omit<CacheWrite, 'condition'>,
+    request: R | undefined,
+    now_ms: number,
+  ): void {
+    const version = line.newest.version + 1;
+    const record =
+      expire_ms === null && line.newest.value !== null
+        ? { ...line.newest, value, version }
+        : { value, version, until_ms: expire_ms ? now_ms + expire_ms : Number.POSITIVE_INFINITY };
+    this.#capacity.accountForValue(line, value);
+    line.newest = record;
+    line.copyUntil_ms = Number.POSITIVE_INFINITY;
+    line.unconfirmed.push({ record, request, isConflict: false });
+    this.#trackExpiry(line, now_ms);
+    if (line.state === 'E') this.#transition(line, 'M', 'write', now_ms);
+    if (line.flushingVersion === 0 && !this.#dirtyLines.has(line)) this.#markDirty(line, now_ms);
+    if (line.backup !== 0) this.#actions.push({ kind: 'record', key: line.key, backup: line.backup, record });
+  }
+
+  /** Deletes an expired value if this cache owns the key and set the expiry. The shard decides any other expiry. */
+  #deleteIfExpired(line: CacheLine<R>, now_ms: number): void {
+    if (now_ms < line.newest.until_ms || line.newest.latest_ms !== undefined || !line.isOwned || !this.#hasLease)
+      return;
+    this.#setValue(line, { value: null, expire_ms: 0 }, undefined, now_ms);
+    this.#advance(line, now_ms);
+  }
+
+  #markDirty(line: CacheLine<R>, now_ms: number): void {
+    line.dirtySince_ms = now_ms;
+    this.#dirtyLines.add(line);
+  }
+
+  #trackExpiry(line: CacheLine<R>, now_ms: number): void {
+    if (line.newest.until_ms === Number.POSITIVE_INFINITY) {
+      this.#expiringLines.delete(line);
+      return;
+    }
+    this.#expiringLines.add(line);
+    this.#expiryScanDue_ms = Math.min(this.#expiryScanDue_ms, now_ms + EXPIRY_SCAN_INTERVAL_MS);
+  }
+
+  /** Responds to the writes that are now stored in the shard or in the backup replica. */
+  #ackSafeWrites(line: CacheLine<R>): void {
+    const safeVersion = Math.max(line.flushedVersion, line.backupVersion);
+    let ackedCount = 0;
+    for (const { record, request, isConflict } of line.unconfirmed) {
+      if (record.version > safeVersion) break;
+      ackedCount++;
+      line.safe = record;
+      if (request === undefined) continue;
+      this.#actions.push(
+        isConflict ? { kind: 'refuse', request, record } : { kind: 'tell', request, record, state: line.state },
+      );
+    }
+    if (ackedCount === line.unconfirmed.length) line.unconfirmed = [];
+    else if (ackedCount > 0) line.unconfirmed.splice(0, ackedCount);
+  }
+
+  /** Flushes a modified cache line after `flush_ms`, or immediately if it does not use the current backup replica. */
+  #flushIfDue(line: CacheLine<R>, now_ms: number): void {
+    if (TRANSITIONS[line.state].flush.does !== 'write_back' || line.flushingVersion > 0) return;
+    const hasBackup = line.backup !== 0 && line.backup === this.#backupSession;
+    if (hasBackup && now_ms < line.dirtySince_ms + this.#flush_ms) return;
+    // Until the shard responds, it may have recorded the old or the new backup replica, so ignore acks from both.
+    if (!hasBackup) line.backup = 0;
+    line.flushingVersion = line.newest.version;
+    // After this flush, the shard measures the time until the value expires, with a different clock.
+    line.copyUntil_ms = now_ms + discountClockDrift(line.newest.until_ms - now_ms);
+    this.#dirtyLines.delete(line);
+    this.#emitGive(line, 'E', this.#backupSession);
+  }
+
+  /** Relinquishes a recalled or evicted cache line once the shard or the backup replica has all its writes. */
+  #relinquishIfDue(line: CacheLine<R>, now_ms: number): void {
+    // A copy that may have expired is useless, and the shard might wait for that copy before it expires the value.
+    const keepsCopy = line.recalledTo === 'S' && now_ms < line.newest.until_ms;
+    const event = this.#isRecalled(line) ? (keepsCopy ? 'share' : 'invalidate') : 'evict';
+    if (event === 'evict' && !line.isEvicting) return;
+    const { does, to } = TRANSITIONS[line.state][event];
+    if (does !== 'give' || line.newest.version > Math.max(line.flushedVersion, line.backupVersion)) return;
+    const isClean = line.newest.version <= line.flushedVersion;
+    if (to[0] === 'S') {
+      this.#emitGive(line, 'S', 0);
+      line.flushedVersion = line.newest.version;
+      line.backup = 0;
+      line.flushingVersion = 0;
+      const { until_ms, ...record } = line.newest;
+      const left_ms = discountClockDrift(until_ms - now_ms);
+      if (record.latest_ms === undefined)
+        line.safe = line.newest = { ...record, until_ms: Math.min(line.copyUntil_ms, now_ms + left_ms) };
+      this.#dirtyLines.delete(line);
+      this.#transition(line, 'S', event, now_ms);
+      return;
+    }
+    if (event === 'evict' && isClean) this.#evictedGrants.set(line.key, line.grant);
+    else this.#emitGive(line, 'I', 0);
+    this.#untrack(line);
+    this.#transition(line, 'I', event, now_ms);
+    line.grant = 0;
+    line.isEvicting = false;
+    if (event === 'invalidate') this.history.counts.invalidations++;
+    this.#actions.push({ kind: 'invalidated', key: line.key });
+    if (this.#evictedGrants.size >= GIVE_BATCH_MAX) this.#giveAllEvicted();
+    else if (this.#evictedGrants.size === 1) this.#giveDue_ms = Math.min(this.#giveDue_ms, now_ms + GIVE_DELAY_MS);
+  }
+
+  #emitGive(line: CacheLine<R>, keep: GiveAction['keep'], backup: number): void {
+    const record = line.newest.version > line.flushedVersion ? line.newest : null;
+    if (record !== null) this.history.counts.write_backs++;
+    this.#actions.push({ kind: 'give', key: line.key, grant: line.grant, keep, backup, record });
+  }
+
+  /** Requests a copy or ownership of the key from its shard, if waiting reads or writes need it. */
+  #requestIfNeeded(line: CacheLine<R>, now_ms: number): void {
+    if (!this.#hasLease || line.takeMode !== '') return;
+    const { read, write } = TRANSITIONS[line.state];
+    const needsWrite = line.writes.length > 0 && write.does === 'take_x';
+    // If reads are still waiting in state S, the shared copy has expired, so request a new one.
+    const needsRead = line.reads.length > 0 && (read.does === 'take_s' || line.state === 'S');
+    if (!needsWrite && !needsRead) return;
+    line.takeMode = needsWrite ? 'X' : 'S';
+    line.takeSent_ms = now_ms;
+    line.readsBeforeTake = line.reads.length;
+    line.writesBeforeTake = line.writes.length;
+    // Relinquish an evicted grant of this key first, or the shard would wait for a grant that this cache has dropped.
+    const evictedGrant = this.#evictedGrants.get(line.key);
+    if (evictedGrant !== undefined) this.#giveEvicted(line.key, evictedGrant);
+    const mode = needsWrite ? 'X' : this.#canOwn ? 'E' : 'S';
+    this.#actions.push({ kind: 'take', key: line.key, mode, backup: mode === 'S' ? 0 : this.#backupSession });
+  }
+
+  #dropIfUnused(line: CacheLine<R>): void {
+    if (line.state === 'I' && line.takeMode === '' && line.reads.length === 0 && line.writes.length === 0)
+      this.#lines.delete(line.key);
+  }
+
+  #isRecalled(line: CacheLine<R>): boolean {
+    if (line.recalledGrant === 0 || line.recalledGrant !== line.grant) return false;
+    return line.recalledTo === 'I' || line.isOwned;
+  }
+
+  #transition(line: CacheLine<R>, to: LineState, cause: LineChangeCause, now_ms: number): void {
+    const from = line.state;
+    line.state = to;
+    this.history.recordTransition(line, from, cause, now_ms);
+  }
+
+  // ---- capacity and eviction
+
+  #track(line: CacheLine<R>): void {
+    this.#capacity.add(line);
+    this.#trackExpiry(line, line.takeSent_ms);
+  }
+
+  #untrack(line: CacheLine<R>): void {
+    this.#capacity.remove(line);
+    this.#dirtyLines.delete(line);
+    this.#expiringLines.delete(line);
+  }
+
+  #evictExcess(now_ms: number): void {
+    for (let line = this.#capacity.nextToEvict(); line !== undefined; line = this.#capacity.nextToEvict()) {
+      this.history.counts.evictions++;
+      this.#evictLine(line, now_ms);
+    }
+  }
+
+  #evictLine(line: CacheLine<R>, now_ms: number): void {
+    this.#capacity.remove(line);
+    line.isEvicting = true;
+    this.#advance(line, now_ms);
+  }
+
+  #giveAllEvicted(): void {
+    for (const [key, grant] of this.#evictedGrants) this.#giveEvicted(key, grant);
+    this.#giveDue_ms = Number.POSITIVE_INFINITY;
+  }
+
+  #giveEvicted(key: string, grant: number): void {
+    this.#evictedGrants.delete(key);
+    this.#actions.push({ kind: 'give', key, grant, keep: 'I', backup: 0, record: null });
+  }
+}
+
+function mayHaveExpired({ until_ms, latest_ms }: LineRecord, now_ms: number): boolean {
+  return latest_ms !== undefined && now_ms >= until_ms;
+}
+
+function isConditionMet(condition: WriteCondition | null, { value, version }: LineRecord): boolean {
+  if (condition === null) return true;
+  const [kind, expected] = condition;
+  if (kind === 'version') return expected === (value === null ? 0 : version);
+  return expected === null || value === null ? expected === value : expected.equals(value);
+}

@@ -1,0 +1,76 @@
+/** Statistics and recent state changes of a cache's lines, for status output and metrics. */
+
+import type { LineChangeCause, LineEvent, LineState } from '../schema/services/cache.js';
+import { deleteOldest } from '../util/maps.js';
+import type { CacheLine } from './cache-line.js';
+import { TRANSITIONS } from './transitions.js';
+
+/** How many keys are remembered after another cache's write invalidated them. They are displayed in state I. */
+const INVALIDATED_KEYS_MAX = 1000;
+const RECENT_CHANGES_MAX = 30;
+
+/** Every possible MESI state change of a cache line, with its cause. */
+export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, cause: LineChangeCause])[] = [
+  ...(Object.keys(TRANSITIONS) as LineState[]).flatMap((from) =>
+    (Object.keys(TRANSITIONS[from]) as LineEvent[]).flatMap((event) =>
+      TRANSITIONS[from][event].to.filter((to) => to !== from).map((to) => [from, to, event] as const),
+    ),
+  ),
+  ['S', 'E', 'expire'],
+  ...(['M', 'E', 'S'] as const).map((from) => [from, 'I', 'end'] as const),
+];
+
+/** The latest state change of one cache line. */
+export interface LineChange {
+  readonly key: string;
+  readonly state: LineState;
+  readonly version: number;
+  readonly cause: LineChangeCause;
+  /** Monotonic time. */
+  readonly at_ms: number;
+}
+
+export interface CacheCounts {
+  hits: number;
+  misses: number;
+  writes: number;
+  /** Cache lines that were dropped because another cache wrote the key. */
+  invalidations: number;
+  /** Values that this cache wrote back to their shards. */
+  write_backs: number;
+  evictions: number;
+}
+
+export class CacheHistory {
+  readonly counts: CacheCounts = { hits: 0, misses: 0, writes: 0, invalidations: 0, write_backs: 0, evictions: 0 };
+  readonly linesByState = { M: 0, E: 0, S: 0 };
+  /** The number of state changes by old state, new state and cause, with keys such as `S I invalidate`. */
+  readonly transitions = new Map<string, number>();
+  /** Keys that another cache's write has invalidated, oldest first. */
+  readonly invalidatedKeys = new Set<string>();
+  readonly #recentChanges = new Map<string, LineChange>();
+
+  recordTransition(
+    { key, state, newest: { version } }: CacheLine,
+    from: LineState,
+    cause: LineChangeCause,
+    at_ms: number,
+  ): void {
+    if (from !== 'I') this.linesByState[from]--;
+    if (state !== 'I') this.linesByState[state]++;
+    if (from === state) return;
+    const name = `${from} ${state} ${cause}`;
+    this.transitions.set(name, (this.transitions.get(name) ?? 0) + 1);
+    this.invalidatedKeys.delete(key);
+    if (cause === 'invalidate') this.invalidatedKeys.add(key);
+    if (this.invalidatedKeys.size > INVALIDATED_KEYS_MAX) deleteOldest(this.invalidatedKeys);
+    this.#recentChanges.delete(key);
+    this.#recentChanges.set(key, { key, state, version, cause, at_ms });
+    if (this.#recentChanges.size > RECENT_CHANGES_MAX) deleteOldest(this.#recentChanges);
+  }
+
+  /** The latest state changes, at most one per key, newest first. */
+  get recentChanges(): LineChange[] {
+    return [...this.#recentChanges.values()].reverse();
+  }
+}

@@ -1,0 +1,165 @@
+/** Encodes and decodes the messages between a cache and the shards. */
+import { decodeBody } from '../encoding/body-value.js';
+import { decode, encode } from '../encoding/codec.js';
+import { bytes, type FieldValue, orNull, tuple, u53 } from '../encoding/fields.js';
+import { encodeValue } from '../encoding/user-value.js';
+import { ConcordError } from '../errors.js';
+import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../schema/services/cache.js';
+import type { GiveAction, LineGrant, TakeMode } from './actions.js';
+import type { CacheWrite, LineRecord } from './cache-line.js';
+
+const { operations } = CACHE_SERVICE;
+
+export const LINE_OPERATIONS = {
+  take: operations['line.take'].number,
+  give: operations['line.give'].number,
+  watch: operations['line.watch'].number,
+  recover: operations['line.recover'].number,
+  save: operations['line.save'].number,
+  reclaim: operations['line.reclaim'].number,
+} as const;
+
+export function encodeTake(mode: TakeMode, backup: number): Buffer {
+  return encode([TAKE_MODE[mode], backup]);
+}
+
+/** Encodes the argument of `line.give`. Each expiry is sent as the time that remains at `now_ms`. */
+export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer {
+  return encode(
+    gives.map(({ key, grant, keep, backup, record }) => [
+      key,
+      grant,
+      HOLD_STATE[keep],
+      backup,
+      record && toWireRecord(record, now_ms),
+    ]),
+  );
+}
+
+/** Builds a wire `record`. An expired value is sent as deleted, because a remaining time of 0 means "never". */
+function toWireRecord(record: LineRecord, now_ms: number): unknown[] {
+  const { value, version, until_ms, latest_ms } = record;
+  if (now_ms >= (latest_ms ?? until_ms)) return [null, version, 0, []];
+  return [value, version, timeLeft(record, now_ms), latest_ms === undefined ? [] : [SAME_EXPIRY]];
+}
+
+/** Time until a record expires, in ms. Because 0 means "never", the result for an expired record is 1. */
+function timeLeft(record: LineRecord, now_ms: number): number {
+  const until_ms = record.latest_ms ?? record.until_ms;
+  if (until_ms === Number.POSITIVE_INFINITY) return 0;
+  // Times are floating-point, so rounding can push the result above the maximum that a message can carry.
+  return Math.min(Math.max(1, Math.ceil(until_ms - now_ms)), Number.MAX_SAFE_INTEGER);
+}
+
+/** @throws ConcordError INTERNAL if the response is malformed */
+export function decodeGrant(response: unknown): LineGrant {
+  const [grant, state, record, backup] = checkResponse('line.take', response);
+  const [value, version, expire_left_ms] = record;
+  return { grant, state: state === HOLD_STATE.E ? 'E' : 'S', value: unpooled(value), version, expire_left_ms, backup };
+}
+
+/** Returns whether the shard accepted each cache line. @throws ConcordError INTERNAL */
+export function decodeGiveResponse(response: unknown): readonly boolean[] {
+  return checkResponse('line.give', response);
+}
+
+/** Encodes a write for a backup replica as [value, version, ms until expiry or 0]. */
+export function encodeBackupRecord(record: LineRecord, now_ms: number): Buffer {
+  return encode([record.value, record.version, timeLeft(record, now_ms)]);
+}
+
+const BACKUP_RECORD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53);
+
+/** Decodes a write that another node has sent to this backup replica. Returns undefined if it is malformed. */
+export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord | undefined {
+  try {
+    const [value, version, left_ms] = BACKUP_RECORD.check(decode(encoded));
+    return { value: unpooled(value), version, until_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms };
+  } catch {
+    return undefined;
+  }
+}
+
+type KeyedRecords = readonly (readonly [key: string, record: LineRecord])[];
+
+/** Encodes the argument of `line.recover`: a backup replica's records of an owner whose session has ended. */
+export function encodeRecover(owner: number, isLast: boolean, records: KeyedRecords, now_ms: number): Buffer {
+  return encode([owner, isLast, toWireRows(records, now_ms)]);
+}
+
+/** Encodes the argument of `line.save`: a backup replica's records of an owner that may still be running. */
+export function encodeSave(owner: number, records: KeyedRecords, now_ms: number): Buffer {
+  return encode([owner, toWireRows(records, now_ms)]);
+}
+
+function toWireRows(records: KeyedRecords, now_ms: number): unknown[] {
+  return records.map(([key, record]) => [key, toWireRecord(record, now_ms)]);
+}
+
+/** The cache lines that a shard recalls from a cache, and those that the cache must recover as backup replica. */
+export interface RecallNotice {
+  readonly recalls: readonly (readonly [key: string, grant: number, keep: number])[];
+  readonly orphans: readonly (readonly [owner: number, key: string])[];
+}
+
+/** @throws ConcordError INTERNAL */
+export function decodeRecallNotice(response: unknown): RecallNotice {
+  const [recalls, orphans] = checkResponse('line.watch', response);
+  return { recalls, orphans };
+}
+
+/** Decodes the argument of `line.write` or `line.update`. @throws ConcordError BAD_MESSAGE, FieldError */
+export function decodeCacheWrite(encoded: Buffer): CacheWrite {
+  const argument = decode(encoded);
+  if (Array.isArray(argument) && argument.length === 2) {
+    const [value, version] = operations['line.update'].argument.check(argument);
+    return { value: unpooled(value), expire_ms: null, condition: ['version', version] };
+  }
+  const [value, expire_ms, condition] = operations['line.write'].argument.check(argument);
+  return { value: unpooled(value), expire_ms, condition };
+}
+
+/** Copies bytes that share an allocation, because retaining a small pooled Buffer would retain the whole pool. */
+export function unpooled<B extends Buffer | null>(bytes: B): B | Buffer {
+  if (bytes === null || bytes.buffer.byteLength === bytes.length) return bytes;
+  const copy = Buffer.allocUnsafeSlow(bytes.length);
+  bytes.copy(copy);
+  return copy;
+}
+
+type CheckedOperation = 'line.take' | 'line.give' | 'line.watch';
+
+function checkResponse<N extends CheckedOperation>(
+  name: N,
+  response: unknown,
+): FieldValue<(typeof operations)[N]['result']> {
+  try {
+    return operations[name].result.check(response) as FieldValue<(typeof operations)[N]['result']>;
+  } catch (error) {
+    throw new ConcordError('INTERNAL', `cannot decode the response to ${name}: ${(error as Error).message}`);
+  }
+}
+
+const VALUE_BYTES_MAX = CACHE_SERVICE.limits.value_bytes_max.value;
+
+/** @throws ConcordError INVALID, TOO_BIG */
+export function encodeCacheValue(value: unknown): Buffer {
+  const bytes = encodeValue(value);
+  if (bytes.length <= VALUE_BYTES_MAX) return bytes;
+  throw new ConcordError('TOO_BIG', `the cache value has ${bytes.length} bytes; the maximum is ${VALUE_BYTES_MAX}`);
+}
+
+/** Decodes stored bytes. Returns undefined for null, which means that the key does not exist. */
+export function decodeCacheValue(bytes: Buffer | null): unknown {
+  return bytes === null ? undefined : decodeBody(bytes);
+}
+
+/** Decodes the value in the details of a CONFLICT. Returns any other error unchanged. */
+export function withDecodedValue(error: unknown): unknown {
+  if (!(error instanceof ConcordError) || !Buffer.isBuffer(error.details['value'])) return error;
+  const { code, message, definite, details } = error;
+  return new ConcordError(code, message, {
+    definite,
+    details: { ...details, value: decodeBody(error.details['value']) },
+  });
+}

@@ -1,0 +1,201 @@
+/**
+ * Encodes and decodes the protocol's own values. Arrays of scalars, which most requests consist of, take the fast path
+ * of `MsgpackWriter`. msgpack-lite encodes all other values, after a check that rejects what it would change silently
+ * (a Map would become {}). Input is untrusted, and msgpack-lite enforces no limits, so `MsgpackReader` decodes it.
+ */
+import { types } from 'node:util';
+import type { EncoderOptions, Codec as TypedCodec } from 'msgpack-lite';
+// The browser build has no streams, which use `require` and so fail in an application bundled as an ES module.
+// @ts-expect-error: its typings know only the whole.
+import msgpack from 'msgpack-lite/lib/browser.js';
+import { ConcordError } from '../errors.js';
+import { LIMITS } from '../limits.js';
+import { MsgpackReader } from './reader.js';
+import { createScratch, MsgpackWriter } from './writer.js';
+
+/** The parts of msgpack-lite that its typings leave out. */
+interface LibraryEncoder {
+  buffer: Buffer | undefined;
+  buffers: Buffer[] | undefined;
+  start: number;
+  offset: number;
+  libraryEncode(value: unknown): void;
+  read(): Buffer;
+}
+interface Codec extends TypedCodec {
+  extPackers: unknown;
+  encode(encoder: LibraryEncoder, value: unknown): void;
+}
+const { Encoder, createCodec } = msgpack as {
+  readonly Encoder: new (options: EncoderOptions) => LibraryEncoder;
+  readonly createCodec: () => Codec;
+};
+
+const RETAINED_BUFFER_BYTES_MAX = 65_536;
+
+const codec = createCodec();
+// Packers are looked up by constructor name, so with a prototype {constructor: {name: 'toString'}} would match.
+codec.extPackers = Object.create(null);
+// This hook also sees nested values. Without it, a Uint8Array that is not a Buffer would be encoded as a map.
+const libraryEncode = codec.encode;
+codec.encode = (target, value) => libraryEncode(target, asBuffer(value));
+const encoder = new Encoder({ codec });
+const scratch = createScratch();
+const reader = new MsgpackReader('the value');
+
+/**
+ * Encodes null, booleans, numbers, strings, Buffers, arrays and plain objects into a new Buffer. As in JSON, undefined
+ * is omitted from an object and becomes null in an array.
+ * @throws ConcordError INVALID with the path of an unsupported value (see `checkEncodable`)
+ */
+export function encode(value: unknown): Buffer {
+  const writer = new MsgpackWriter(scratch);
+  if (writer.tryValue(value)) return writer.copy();
+  checkRoot(value);
+  return Buffer.from(encodeWithLibrary(undefinedAt === '' ? value : stripUndefined(value)));
+}
+
+/** Like `encode`, but without checks. The next call overwrites the result, so copy it immediately. */
+export function encodeBorrowed(value: unknown): Buffer {
+  const writer = new MsgpackWriter(scratch);
+  return writer.tryValue(value) ? writer.view() : encodeWithLibrary(value);
+}
+
+function encodeWithLibrary(value: unknown): Buffer {
+  encoder.start = 0;
+  encoder.offset = 0;
+  try {
+    encoder.libraryEncode(value);
+    return encoder.read();
+  } catch (error) {
+    // Discard the partial output, which would otherwise precede the next encoded value.
+    if (encoder.buffers !== undefined) encoder.buffers.length = 0;
+    throw new ConcordError('INVALID', `cannot encode the value as MessagePack: ${(error as Error).message}`);
+  } finally {
+    if (encoder.buffer !== undefined && encoder.buffer.length > RETAINED_BUFFER_BYTES_MAX) encoder.buffer = undefined;
+  }
+}
+
+/** Wraps a Uint8Array of any realm in a Buffer without copying. Returns any other value unchanged. */
+export function asBuffer(value: unknown): unknown {
+  if (typeof value !== 'object' || !types.isUint8Array(value) || Buffer.isBuffer(value)) return value;
+  return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+}
+
+/**
+ * Decodes exactly one MessagePack value. The result shares no memory with `bytes`.
+ * @throws ConcordError BAD_MESSAGE, with the offset, for malformed input, too many levels or items, extension types,
+ * integers beyond 2^53 - 1, keys that are not strings, or the key `__proto__`
+ */
+export function decode(bytes: Buffer): unknown {
+  return reader.decode(bytes);
+}
+
+/**
+ * Checks that `value` survives encoding unchanged.
+ * @throws ConcordError INVALID for undefined, functions, symbols, BigInt, unpaired surrogates, objects that are not
+ * plain (Map, Set, Date, ...), the key `__proto__`, cycles, or nesting deeper than LIMITS.depth_max; TOO_BIG for more
+ * than LIMITS.items_max items
+ */
+export function checkEncodable(value: unknown): void {
+  checkRoot(value);
+  if (undefinedAt !== '') throwUnencodable('undefined', 'use null', undefinedAt);
+}
+
+/** Rejects values that `encode` does not support, and records the location of the first undefined. */
+function checkRoot(value: unknown): void {
+  path.length = 0;
+  undefinedAt = '';
+  if (checkValue(value, 0) > LIMITS.items_max)
+    throw new ConcordError('TOO_BIG', `cannot encode a value of more than ${LIMITS.items_max} items`);
+}
+
+/** The keys and indexes that lead to the value being checked, for errors. Only one check runs at a time. */
+const path: (string | number)[] = [];
+/** The location of the first undefined in the checked value, or '' if there is none. */
+let undefinedAt = '';
+
+/** Keys that set a prototype, or that make msgpack-lite mistake a plain object for one of its own types. */
+const RESERVED_KEYS = new Set(['__proto__', '_isUint64BE', '_isInt64BE']);
+
+/** Checks one value. Returns `priorItems` plus the number of items in the value, including the value itself. */
+function checkValue(value: unknown, priorItems: number): number {
+  switch (typeof value) {
+    case 'boolean':
+    // Every number is safe: beyond 32 bits it is encoded as a float64, as JavaScript stores it.
+    case 'number':
+      break;
+    case 'string':
+      checkText(value);
+      break;
+    case 'object':
+      if (value === null || types.isUint8Array(value)) break;
+      if (path.length === LIMITS.depth_max)
+        throwUnencodable('a value', `it is circular, or nested deeper than ${LIMITS.depth_max} levels`);
+      return Array.isArray(value) ? checkArray(value, priorItems + 1) : checkObject(value, priorItems + 1);
+    case 'undefined':
+      if (path.length === 0) throwUnencodable('undefined', 'use null');
+      undefinedAt ||= ` at ${path.join('.')}`;
+      break;
+    default:
+      throwUnencodable(`a ${typeof value}`);
+  }
+  return priorItems + 1;
+}
+
+function checkArray(value: readonly unknown[], priorItems: number): number {
+  let items = priorItems;
+  for (let i = 0; i < value.length && items <= LIMITS.items_max; i++) {
+    path.push(i);
+    items = checkValue(value[i], items);
+    path.pop();
+  }
+  return items;
+}
+
+function checkObject(value: object, priorItems: number): number {
+  if (!isPlainObject(value)) throwUnencodable(`a ${className(value)}`, 'use a plain object');
+  let items = priorItems;
+  for (const [key, child] of Object.entries(value)) {
+    if (items > LIMITS.items_max) break;
+    path.push(key);
+    if (RESERVED_KEYS.has(key)) throwUnencodable(`the key ${key}`);
+    checkText(key);
+    items = checkValue(child, items + 1);
+    path.pop();
+  }
+  return items;
+}
+
+/** Also accepts objects of other realms (a vm context, a Jest test), which have their own Object.prototype. */
+export function isPlainObject(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype || prototype === null) return true;
+  return Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype as object, 'isPrototypeOf');
+}
+
+function checkText(text: string): void {
+  if (/\p{Surrogate}/u.test(text)) throwUnencodable('a string with an unpaired surrogate');
+}
+
+function className(value: object): string {
+  const name: unknown = value.constructor?.name;
+  return typeof name === 'string' && name !== '' ? name : 'class instance';
+}
+
+/** As JSON does, omits undefined from objects and replaces it with null in arrays. */
+function stripUndefined(value: unknown): unknown {
+  if (value === undefined) return null;
+  if (typeof value !== 'object' || value === null || types.isUint8Array(value)) return value;
+  if (Array.isArray(value)) return Array.from(value, stripUndefined);
+  const entries = Object.entries(value).filter(([, child]) => child !== undefined);
+  return Object.fromEntries(entries.map(([key, child]) => [key, stripUndefined(child)]));
+}
+
+function throwUnencodable(
+  subject: string,
+  advice?: string,
+  location = path.length === 0 ? '' : ` at ${path.join('.')}`,
+): never {
+  throw new ConcordError('INVALID', `cannot encode ${subject}${location}${advice === undefined ? '' : `: ${advice}`}`);
+}

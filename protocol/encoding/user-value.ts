@@ -1,0 +1,197 @@
+/**
+ * Encodes the values of applications (jobs, results, progress, cache values) as MessagePack. `decodeBody` decodes them.
+ * The rules are those of JSON.stringify, except that bytes, dates and non-finite numbers keep their type, and that a
+ * value is rejected if JSON would silently lose its contents. The protocol's own messages use the stricter `encode`.
+ */
+import { types } from 'node:util';
+import { ConcordError } from '../errors.js';
+import { LIMITS } from '../limits.js';
+import { isPlainObject } from './codec.js';
+import { createScratch, MsgpackWriter } from './writer.js';
+
+/** What to store instead of an unsupported type, by type name. */
+const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
+  Map: 'use Object.fromEntries(map) or [...map]',
+  Set: 'use [...set]',
+  Error: 'use a plain object, such as { message: error.message }',
+  Promise: 'await it first',
+  ArrayBuffer: 'use Buffer.from(arrayBuffer)',
+};
+
+/** Undefined while the encoder is in use, because a getter or `toJSON` can encode another value reentrantly. */
+let idleEncoder: ValueEncoder | undefined;
+
+/** Returns a new Buffer. @throws ConcordError INVALID with the unsupported part's path; TOO_BIG above 65,536 items */
+export function encodeValue(value: unknown): Buffer {
+  const encoder = idleEncoder ?? new ValueEncoder();
+  idleEncoder = undefined;
+  const bytes = encoder.encode(value);
+  idleEncoder = encoder;
+  return bytes;
+}
+
+/** Encodes one value at a time. It must not be reused after it has thrown. */
+class ValueEncoder {
+  readonly #scratch = createScratch();
+  #writer = new MsgpackWriter(this.#scratch);
+  /** The keys and indexes that lead to the current value. */
+  readonly #path: (string | number)[] = [];
+  /** The arrays and objects that contain the current value. */
+  readonly #ancestors: object[] = [];
+  #itemCount = 0;
+  /** Distinguishes this encoder's errors from those that the application's getters and `toJSON` methods throw. */
+  #hasRejected = false;
+
+  encode(input: unknown): Buffer {
+    try {
+      const fastWriter = new MsgpackWriter(this.#scratch);
+      if (fastWriter.tryValue(input)) return fastWriter.copy();
+    } catch {
+      // An array has a getter that throws. The slow path below reports its location.
+    }
+    this.#itemCount = 0;
+    try {
+      const value = toJsonValue(input, '');
+      if (isOmitted(value)) this.#reject(value === undefined ? 'undefined' : `a ${typeof value}`, 'use null');
+      this.#write(value);
+    } catch (cause) {
+      if (this.#hasRejected) throw cause;
+      const message = (cause as Partial<Error> | null | undefined)?.message;
+      const advice = `its getter or toJSON threw${typeof message === 'string' ? `: ${message}` : ''}`;
+      throw Object.assign(this.#createError('the value', advice), { cause });
+    }
+    const bytes = this.#writer.copy();
+    this.#writer = new MsgpackWriter(this.#scratch);
+    return bytes;
+  }
+
+  #write(value: unknown): void {
+    if (++this.#itemCount > LIMITS.items_max) {
+      this.#hasRejected = true;
+      const message = `cannot store a value of more than ${LIMITS.items_max} items: split it, or store it as a string`;
+      throw new ConcordError('TOO_BIG', message);
+    }
+    if (typeof value === 'string') this.#writeString(value);
+    else if (typeof value === 'number') this.#writer.number(value);
+    else if (typeof value === 'boolean') this.#writer.flag(value);
+    else if (typeof value === 'bigint') this.#reject('a BigInt', 'convert it to a string or a number');
+    else if (typeof value !== 'object' || value === null) this.#writer.nil();
+    else if (Array.isArray(value)) this.#writeArray(value);
+    else if (isPlainObject(value)) this.#writeObject(value);
+    else if (types.isUint8Array(value)) this.#writer.bytes(value);
+    else if (types.isDate(value)) this.#writeDate(value);
+    else this.#writeInstance(value);
+  }
+
+  #writeString(text: string): void {
+    if (!this.#writer.tryText(text))
+      this.#reject('a string with an unpaired surrogate', 'UTF-8 cannot represent it; use toWellFormed()');
+  }
+
+  #writeDate(date: Date): void {
+    const ms = date.getTime();
+    if (Number.isNaN(ms)) this.#reject('an invalid Date', 'use a valid Date or null');
+    this.#writer.timestamp(ms);
+  }
+
+  #writeArray(array: readonly unknown[]): void {
+    const depth = this.#enter(array);
+    const { length } = array;
+    this.#writer.array(length);
+    for (let i = 0; i < length; i++) {
+      this.#path[depth] = i;
+      this.#write(toJsonValue(array[i], i));
+    }
+    this.#leave();
+  }
+
+  #writeInstance(instance: object): void {
+    const type = findOpaqueType(instance);
+    if (type !== undefined)
+      this.#reject(`${/^[AEIO]/.test(type) ? 'an' : 'a'} ${type}`, ADVICE_BY_TYPE[type] ?? 'convert it to plain data');
+    this.#writeObject(instance);
+  }
+
+  #writeObject(object: object): void {
+    const depth = this.#enter(object);
+    const keys = Object.keys(object);
+    const start = this.#writer.position;
+    this.#writer.map(keys.length);
+    let count = 0;
+    for (const key of keys) {
+      this.#path[depth] = key;
+      const value = toJsonValue((object as Record<string, unknown>)[key], key);
+      if (isOmitted(value)) continue;
+      if (key === '__proto__') this.#reject('the key __proto__', 'rename it');
+      this.#write(key);
+      this.#write(value);
+      count++;
+    }
+    if (count < keys.length) this.#writer.shrinkMap(start, keys.length, count);
+    this.#leave();
+  }
+
+  /** Enters an array or object. Returns the position in `#path` for the container's keys. */
+  #enter(container: object): number {
+    if (this.#ancestors.includes(container)) this.#reject('a circular reference', 'remove it, or define toJSON');
+    if (this.#ancestors.length === LIMITS.depth_max)
+      this.#reject('the value', `it is nested deeper than ${LIMITS.depth_max} levels`);
+    this.#ancestors.push(container);
+    return this.#path.push('') - 1;
+  }
+
+  #leave(): void {
+    this.#ancestors.pop();
+    this.#path.pop();
+  }
+
+  #reject(subject: string, advice: string): never {
+    this.#hasRejected = true;
+    throw this.#createError(subject, advice);
+  }
+
+  #createError(subject: string, advice: string): ConcordError {
+    const path = this.#path.join('.');
+    const location = this.#path.length === 0 ? '' : ` at ${path}`;
+    return new ConcordError('INVALID', `cannot store ${subject}${location}: ${advice}`, { details: { path } });
+  }
+}
+
+/** Applies `toJSON` and unwraps boxed primitives, as JSON.stringify does. */
+function toJsonValue(input: unknown, key: string | number): unknown {
+  if (typeof input === 'object' ? input === null : typeof input !== 'bigint' && typeof input !== 'function')
+    return input;
+  const { toJSON } = input as { readonly toJSON?: unknown };
+  const value: unknown = typeof toJSON === 'function' && usesToJson(input) ? toJSON.call(input, String(key)) : input;
+  if (typeof value !== 'object' || value === null || Array.isArray(value) || isPlainObject(value)) return value;
+  return types.isBoxedPrimitive(value) ? value.valueOf() : value;
+}
+
+/**
+ * Bytes and dates keep their type. Release 0.2.0 ignored `toJSON` on arrays, and on plain objects unless it was
+ * enumerable; such values must keep their bytes, because `cas` compares bytes.
+ */
+function usesToJson(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return true;
+  if (Array.isArray(value) || types.isUint8Array(value) || types.isDate(value)) return false;
+  return !isPlainObject(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON');
+}
+
+/** JSON omits these values from an object, and writes null for them in an array. */
+function isOmitted(value: unknown): boolean {
+  return value === undefined || typeof value === 'function' || typeof value === 'symbol';
+}
+
+/** The type name of an instance whose contents are not in enumerable properties; undefined for other instances. */
+function findOpaqueType(instance: object): string | undefined {
+  if (types.isMap(instance)) return 'Map';
+  if (types.isSet(instance)) return 'Set';
+  if (types.isNativeError(instance) || instance instanceof Error) return 'Error';
+  if (typeof (instance as Partial<PromiseLike<unknown>>).then === 'function') return 'Promise';
+  const tag = Object.prototype.toString.call(instance).slice('[object '.length, -1);
+  if (ArrayBuffer.isView(instance) || types.isRegExp(instance)) return tag;
+  if (Object.keys(instance).length > 0) return undefined;
+  // Built-in classes (URLSearchParams, Blob, WeakMap) have a tag. A collection with private fields is iterable.
+  if (tag !== 'Object') return tag;
+  return Symbol.iterator in instance ? instance.constructor?.name || 'iterable' : undefined;
+}

@@ -1,0 +1,237 @@
+/** The MessagePack writer. It encodes each item to the same bytes as msgpack-lite. */
+import { LIMITS } from '../limits.js';
+
+/** The maximum size of an item without its text, bytes or elements: a tag and a float64. */
+export const ITEM_BYTES_MAX = 9;
+/** Up to this many bytes, a loop copies faster than a native call. */
+const LOOP_COPY_BYTES_MAX = 24;
+/** Extra space after the buffer has grown, for the small items that follow a large one. */
+const HEADROOM_BYTES = 256;
+const FIXSTR_MAX = 31;
+const TIMESTAMP_TYPE = 0xff;
+
+/** Allocates a buffer that successive writers can reuse. */
+export function createScratch(): Buffer {
+  return Buffer.allocUnsafeSlow(65_536);
+}
+
+/** The encoded size of an unsigned integer, in bytes. */
+export function uintSize(value: number): number {
+  return value < 0x80 ? 1 : value < 0x100 ? 2 : value < 0x1_0000 ? 3 : value <= 0xffff_ffff ? 5 : 9;
+}
+
+/** The encoded size of a binary, including its header. */
+export function bytesSize({ length }: Uint8Array): number {
+  return length + (length < 0xff ? 2 : length < 0x1_0000 ? 3 : 5);
+}
+
+/** Writes one value into the caller's buffer. If that buffer is too small, the writer continues in a larger copy. */
+export class MsgpackWriter {
+  #buffer: Buffer;
+  #offset: number;
+  #itemCount = 0;
+  #ownsBuffer = false;
+
+  constructor(buffer: Buffer, offset = 0) {
+    this.#buffer = buffer;
+    this.#offset = offset;
+  }
+
+  get position(): number {
+    return this.#offset;
+  }
+
+  /** Returns the written bytes without copying them. */
+  view(): Buffer {
+    // Creating a view costs as much as writing a short value, so an exactly sized buffer is returned itself.
+    return this.#offset === this.#buffer.length ? this.#buffer : this.#buffer.subarray(0, this.#offset);
+  }
+
+  /** Returns the written bytes in memory that is not shared with the caller's buffer. */
+  copy(): Buffer {
+    if (this.#ownsBuffer && this.#buffer.length - this.#offset <= HEADROOM_BYTES) return this.view();
+    return copyBytes(this.#buffer, 0, this.#offset);
+  }
+
+  nil(): this {
+    return this.#tag(0xc0);
+  }
+
+  flag(value: boolean): this {
+    return this.#tag(value ? 0xc3 : 0xc2);
+  }
+
+  /** Writes an integer from 0 to 2^53 - 1. From 2^32 on it is written as a float64, which holds it exactly. */
+  uint(value: number): this {
+    if (value < 0) throw new RangeError('expected an unsigned integer');
+    if (value < 0x80) return this.#tag(value);
+    if (value < 0x100) return this.#tag8(0xcc, value);
+    return value <= 0xffff_ffff ? this.#tag16or32(0xcd, value) : this.#float(value);
+  }
+
+  number(value: number): this {
+    if (value >>> 0 === value) return this.uint(value);
+    if ((value | 0) !== value) return this.#float(value);
+    if (value >= -0x20) return this.#tag(value);
+    if (value >= -0x80) return this.#tag8(0xd0, value);
+    return value >= -0x8000 ? this.#tag16(0xd1, value) : this.#tag(0xd2).#int32(value);
+  }
+
+  /** Writes a string. An unpaired surrogate, which UTF-8 cannot represent, becomes U+FFFD. */
+  text(text: string): this {
+    return this.#tryShortAscii(text) ? this : this.#utf8(text, Buffer.byteLength(text));
+  }
+
+  /** Like `text`, but returns false and writes nothing if the string contains an unpaired surrogate. */
+  tryText(text: string): boolean {
+    if (this.#tryShortAscii(text)) return true;
+    const length = Buffer.byteLength(text);
+    if (length !== text.length && /\p{Surrogate}/u.test(text)) return false;
+    this.#utf8(text, length);
+    return true;
+  }
+
+  bytes(bytes: Uint8Array): this {
+    const { length } = bytes;
+    const buffer = this.bytesHeader(length).#reserve(length);
+    const start = this.#offset;
+    if (length > LOOP_COPY_BYTES_MAX) buffer.set(bytes, start);
+    else for (let i = 0; i < length; i++) buffer[start + i] = bytes[i] as number;
+    this.#offset = start + length;
+    return this;
+  }
+
+  bytesHeader(length: number): this {
+    // For exactly 255 bytes, msgpack-lite uses the 16-bit header, and this writer must match it.
+    return length < 0xff ? this.#tag8(0xc4, length) : this.#tag16or32(0xc5, length);
+  }
+
+  /** Writes the header of an array. The caller must write `count` items next. */
+  array(count: number): this {
+    return count < 0x10 ? this.#tag(0x90 + count) : this.#tag16or32(0xdc, count);
+  }
+
+  /** Writes the header of a map. The caller must write `count` keys and values next. */
+  map(count: number): this {
+    return count < 0x10 ? this.#tag(0x80 + count) : this.#tag16or32(0xde, count);
+  }
+
+  /** Corrects the header at `start` of the map that was just written, which has `count` entries, not `declared`. */
+  shrinkMap(start: number, declared: number, count: number): void {
+    const oldStart = new MsgpackWriter(this.#buffer, start).map(declared).#offset;
+    const newStart = new MsgpackWriter(this.#buffer, start).map(count).#offset;
+    if (newStart === oldStart) return;
+    this.#buffer.copyWithin(newStart, oldStart, this.#offset);
+    this.#offset -= oldStart - newStart;
+  }
+
+  /** Writes the standard timestamp extension in its shortest form. `ms` is Unix time, and can be negative. */
+  timestamp(ms: number): this {
+    const seconds = Math.floor(ms / 1000);
+    const nanoseconds = (ms - seconds * 1000) * 1_000_000;
+    const high = Math.floor(seconds / 2 ** 32);
+    if (high === 0 && nanoseconds === 0) this.#tag8(0xd6, TIMESTAMP_TYPE);
+    else if (high >= 0 && high < 4) this.#tag8(0xd7, TIMESTAMP_TYPE).#int32(nanoseconds * 4 + high);
+    else this.#tag8(0xc7, 12).#tag(TIMESTAMP_TYPE).#int32(nanoseconds).#int32(high);
+    return this.#int32(seconds);
+  }
+
+  /**
+   * Writes a value that consists of null, booleans, numbers, well-formed strings, Buffers and arrays, within the limits
+   * of depth and items. Returns false for any other value; the writer must then be discarded.
+   */
+  tryValue(value: unknown, depth = 0): boolean {
+    if (typeof value === 'number') this.number(value);
+    else if (typeof value === 'string') return this.tryText(value);
+    else if (typeof value === 'boolean') this.flag(value);
+    else if (value === null) this.nil();
+    else if (Array.isArray(value)) return this.#tryArray(value, depth);
+    else if (Buffer.isBuffer(value)) this.bytes(value);
+    else return false;
+    return true;
+  }
+
+  #tryArray(items: readonly unknown[], depth: number): boolean {
+    this.#itemCount += items.length;
+    // The outermost array is an item too.
+    if (depth === LIMITS.depth_max || this.#itemCount >= LIMITS.items_max) return false;
+    this.array(items.length);
+    for (let i = 0; i < items.length; i++) if (!this.tryValue(items[i], depth + 1)) return false;
+    return true;
+  }
+
+  #tryShortAscii(text: string): boolean {
+    const { length } = text;
+    if (length > FIXSTR_MAX) return false;
+    const buffer = this.#reserve(1 + length);
+    let offset = this.#offset;
+    buffer[offset++] = 0xa0 + length;
+    for (let i = 0; i < length; i++) {
+      const code = text.charCodeAt(i);
+      if (code >= 0x80) return false;
+      buffer[offset++] = code;
+    }
+    this.#offset = offset;
+    return true;
+  }
+
+  #utf8(text: string, length: number): this {
+    if (length <= FIXSTR_MAX) this.#tag(0xa0 + length);
+    else if (length < 0x100) this.#tag8(0xd9, length);
+    else this.#tag16or32(0xda, length);
+    this.#offset += this.#reserve(length).write(text, this.#offset, length, length === text.length ? 'latin1' : 'utf8');
+    return this;
+  }
+
+  #float(value: number): this {
+    this.#offset = this.#tag(0xcb).#reserve(8).writeDoubleBE(value, this.#offset);
+    return this;
+  }
+
+  #tag(tag: number): this {
+    this.#reserve(1)[this.#offset++] = tag;
+    return this;
+  }
+
+  #tag8(tag: number, value: number): this {
+    const buffer = this.#reserve(2);
+    buffer[this.#offset++] = tag;
+    buffer[this.#offset++] = value;
+    return this;
+  }
+
+  #tag16(tag: number, value: number): this {
+    return this.#tag8(tag, value >> 8).#tag(value);
+  }
+
+  /** The tag of each 32-bit encoding is the tag of the 16-bit encoding plus 1. */
+  #tag16or32(tag16: number, value: number): this {
+    return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#tag(tag16 + 1).#int32(value);
+  }
+
+  /** Writes the low 32 bits of an integer. */
+  #int32(value: number): this {
+    this.#offset = this.#reserve(4).writeInt32BE(value | 0, this.#offset);
+    return this;
+  }
+
+  #reserve(bytes: number): Buffer {
+    return this.#offset + bytes > this.#buffer.length ? this.#grow(bytes) : this.#buffer;
+  }
+
+  #grow(bytes: number): Buffer {
+    const larger = Buffer.allocUnsafeSlow(Math.max(this.#offset + bytes + HEADROOM_BYTES, 2 * this.#offset));
+    this.#buffer.copy(larger, 0, 0, this.#offset);
+    this.#buffer = larger;
+    this.#ownsBuffer = true;
+    return larger;
+  }
+}
+
+export function copyBytes(bytes: Buffer, start: number, end: number): Buffer {
+  const copy = Buffer.allocUnsafe(end - start);
+  // `Buffer.copy` first creates a view of the range, which doubles the size up to which a loop is faster.
+  if (end - start > 2 * LOOP_COPY_BYTES_MAX) bytes.copy(copy, 0, start, end);
+  else for (let i = start; i < end; i++) copy[i - start] = bytes[i] as number;
+  return copy;
+}

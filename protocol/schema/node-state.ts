@@ -1,0 +1,390 @@
+/** The state that a node pushes to the clients that observe the cluster. */
+
+import type { WaitInterval } from './latency-breakdown.js';
+import type { LineChangeCause, LineState } from './services/cache.js';
+import type { LockMode } from './services/locks.js';
+
+/** The state of one node's replica of a Raft group. */
+export interface GroupState {
+  /** The replica's Raft role. A `precandidate` is in the pre-vote phase. A `learner` replicates but does not vote. */
+  readonly role: 'leader' | 'follower' | 'candidate' | 'precandidate' | 'learner';
+  /** The replica's current Raft term. */
+  readonly term: number;
+  /** The id of the leader, or `''` if the replica knows of none. */
+  readonly leader: string;
+  /** The commit index: the highest log index that the replica knows to be committed. */
+  readonly commit: number;
+  /** The highest log index that the replica has applied to its state. */
+  readonly applied: number;
+  /** The index of the log's first entry, or of the next if the log is empty. A checkpoint covers earlier entries. */
+  readonly first: number;
+  /** The index of the last entry in the log. */
+  readonly last: number;
+  /** The log index of the latest flushed checkpoint, or 0 if there is none. */
+  readonly checkpoint: number;
+  /**
+   * True while the replica recovers from corrupt data. It does not vote until it has recovered every entry that it may
+   * have acknowledged.
+   */
+  readonly repairing: boolean;
+  /** True while the replica receives a snapshot in place of compacted log entries. It serves no reads until then. */
+  readonly installing: boolean;
+  /** The last snapshot that the replica has installed since its node started, or null. */
+  readonly installed: InstalledSnapshot | null;
+  /** On a leader: the members to which it is sending a snapshot. */
+  readonly sending: readonly string[];
+  /** On a leader: the highest log index known to be durable on each member, by node id. */
+  readonly match: Readonly<Record<string, number>>;
+  /** How long the replica has had its current role, in milliseconds. */
+  readonly since_ms: number;
+  /** The ids of the voting members of the Raft group. */
+  readonly voters: readonly string[];
+  /** The ids of the members that receive all entries but do not vote. */
+  readonly learners: readonly string[];
+  /** On a leader during a membership change: the voters of the target configuration. Otherwise null. */
+  readonly aim: readonly string[] | null;
+  /** Present while the replica applies no entries because of a software fault. */
+  readonly stopped?: ReplicaStop;
+  /** Present while the latest replica comparisons that included this replica found a difference. */
+  readonly differs?: ReplicaDifference;
+}
+
+/** Why a replica has stopped applying entries. It keeps its log and its vote. */
+export interface ReplicaStop {
+  /**
+   * `entry`: applying an entry threw. `rows`: a stored row has a valid checksum but does not decode. `state`: other
+   * code that uses the state threw, for example a checkpoint. `differs`: the state differs from that of the majority.
+   */
+  readonly cause: 'entry' | 'rows' | 'state' | 'differs';
+  /** The index of the entry that threw. For other causes, the index of the last applied entry. */
+  readonly index: number;
+  /** The Raft term of the entry at `index`. */
+  readonly term: number;
+  /** The operation in the entry that threw, or the entry's kind if it is not a command. `''` for other causes. */
+  readonly operation: string;
+  /** The message of the exception. */
+  readonly error: string;
+}
+
+/** A difference between the replicas of a Raft group. */
+export interface ReplicaDifference {
+  /** The log index at which the replicas were compared. */
+  readonly index: number;
+  /** Replicas that differ from the majority. If no majority agrees, all replicas that were compared. */
+  readonly nodes: readonly string[];
+  /** The majority of voters that agree; empty if there is none. */
+  readonly majority: readonly string[];
+  /** The names of the state tables that differ. */
+  readonly tables: readonly string[];
+}
+
+/** The result of one comparison of a Raft group's replicas. `nodes` is empty if all compared replicas are equal. */
+export interface ComparisonResult extends ReplicaDifference {
+  /** The replicas that were compared. */
+  readonly compared: readonly string[];
+  /** The replicas that were not compared: they were down, stopped or busy, or have another digest version. */
+  readonly absent: readonly string[];
+}
+
+/** A snapshot that a replica has installed. */
+export interface InstalledSnapshot {
+  /** The index of the last log entry that the snapshot covers. */
+  readonly index: number;
+  /** The size of the rows in the snapshot, in bytes. */
+  readonly bytes: number;
+  /** The time from the leader's offer until the snapshot was in use, in milliseconds. */
+  readonly ms: number;
+}
+
+/** Corruption that a node found when it opened its data directory. */
+export interface DataCorruption {
+  /** The corrupt store: `log` (the write-ahead log) or `base` (the state store). */
+  readonly part: 'log' | 'base';
+  /** The name of the quarantined corrupt data in the data directory, or `''` if there was nothing to keep. */
+  readonly aside: string;
+}
+
+/** The state of a node that is rebuilding its data from its peers. */
+export interface RepairState {
+  /** The members that must respond before the rebuild can start. */
+  readonly unheard: readonly string[];
+  /** The corruption that this process found. Empty if it was found before the node's last restart. */
+  readonly damaged: readonly DataCorruption[];
+}
+
+/** An injected fault that is active on a node. Fields that do not apply to its kind are null. */
+export interface Fault {
+  /**
+   * `partition`: drops all messages on a link. `slow`: delays a link, or the disk if `peer` is null. `lose`: drops a
+   * share of the messages on a link. `fill`: simulates a full disk. `throw`: makes an operation throw.
+   */
+  readonly fault: 'partition' | 'slow' | 'lose' | 'fill' | 'throw';
+  /** The member at the other end of the affected link, or null if the fault does not concern a link. */
+  readonly peer: string | null;
+  /** For `partition`: the direction in which messages are dropped, as seen from this node. */
+  readonly way: 'both' | 'out' | 'in' | null;
+  /** For `slow`: the delay of each message sent to the peer, or the minimum duration of a disk sync, in ms. */
+  readonly ms: number | null;
+  /** For `lose`: the percentage of messages to the peer that are dropped. */
+  readonly percent: number | null;
+  /** For `throw`: the operation that throws. Absent for other faults. */
+  readonly operation?: string;
+}
+
+/** A cluster member, as the reporting node sees it. */
+export interface MemberState {
+  /** The member's node id. */
+  readonly id: string;
+  /** The member's address, as `host:port`. */
+  readonly address: string;
+  /** True if the reporting node is connected to the member, or is that member. */
+  readonly connected: boolean;
+  /** True if the member is being removed and still has replicas that must move to other nodes. */
+  readonly leaving: boolean;
+  /** The member's zone on the cluster map. Absent if it has none. */
+  readonly zone?: string;
+  /** Why the node has no link to the member. Absent if connected, before the first failure, and in release 0.2.0. */
+  readonly unreachable?: LinkFailure;
+}
+
+/** Why a node cannot connect to a member. */
+export interface LinkFailure {
+  /**
+   * `dns`: the host name does not resolve. `refused`: no process listens at the address. `timeout`: the address does
+   * not respond, or an open link went silent. `certificate`: the TLS handshake failed. `wrong_cluster`, `wrong_node`: a
+   * node of another cluster, or another member, listens at the address. `rejected`: one node rejected the other's
+   * hello for another reason. `network`: any other socket error, such as no route or a reset.
+   */
+  readonly cause:
+    | 'dns'
+    | 'refused'
+    | 'timeout'
+    | 'certificate'
+    | 'wrong_cluster'
+    | 'wrong_node'
+    | 'rejected'
+    | 'network';
+  /** The address that the node dialled. */
+  readonly address: string;
+  /** The error in one line, for example `getaddrinfo ENOTFOUND n2.example`. */
+  readonly message: string;
+}
+
+/** The latest state change of one cache line (a cached key) in a node's cache. */
+export interface CacheLine {
+  /** The cache key. */
+  readonly key: string;
+  /** The new state: `M` (modified), `E` (exclusive), `S` (shared) or `I` (invalid). */
+  readonly state: LineState;
+  /** The key's version in this cache. */
+  readonly version: number;
+  /**
+   * Why the state changed. `read`, `write`: an access through this cache. `share`, `invalidate`: another cache read or
+   * wrote the key. `flush`: the value was written to the Raft log. `evict`: the key was evicted. `expire`: the copy
+   * expired. `end`: the cache's session ended.
+   */
+  readonly cause: LineChangeCause;
+  /** The time since the change, in milliseconds. */
+  readonly since_ms: number;
+}
+
+/** Statistics of one node's cache. */
+export interface CacheState {
+  /** The number of cache lines in state M (modified), which are newer than the Raft log. */
+  readonly modified: number;
+  /** The number of cache lines in state E (exclusive), of which no other cache has a copy. */
+  readonly exclusive: number;
+  /** The number of cache lines in state S (shared), of which other caches may have copies. */
+  readonly shared: number;
+  /** The number of remembered keys whose cache lines were invalidated by another cache. */
+  readonly invalid: number;
+  /** The number of cache hits since the node started. */
+  readonly hits: number;
+  /** The number of cache misses since the node started. */
+  readonly misses: number;
+  /** The 30 most recently changed cache lines, newest first. */
+  readonly changes: readonly CacheLine[];
+}
+
+/** The state of a queue, as the leader of its shard reports it. */
+export interface QueueState {
+  /** The name of the queue. */
+  readonly name: string;
+  /** The number of messages that can be delivered now. */
+  readonly ready: number;
+  /** The number of delayed messages. As in release 0.2.0, this includes blocked messages. */
+  readonly delayed: number;
+  /** The number of messages that wait for an earlier message of their message group. Absent if there are none. */
+  readonly blocked?: number;
+  /** The number of messages in flight. */
+  readonly taken: number;
+  /** The number of messages in the dead-letter queue. */
+  readonly dead: number;
+  /** The total number of messages that have been added to the queue. */
+  readonly came: number;
+  /** The total number of messages that have left the queue. */
+  readonly left: number;
+  /** The number of clients that have messages of the queue in flight or are waiting for messages. */
+  readonly workers: number;
+  /** The names of the first three clients that `workers` counts. */
+  readonly clients: readonly string[];
+  /** The latest reported progress of up to three running jobs, in percent. Absent if no job has reported any. */
+  readonly progress?: readonly number[];
+}
+
+/** A client that holds a lock or is waiting for it. */
+export interface LockClient {
+  /** The client's session id. */
+  readonly session: number;
+  /** The client's name (its `clientId`). */
+  readonly client: string;
+}
+
+/** The state of a lock, as the leader of the coordination group `c` reports it. */
+export interface LockState {
+  /** The name of the lock. */
+  readonly name: string;
+  /** The strongest mode in which the lock is held, or null if it has no holder. */
+  readonly mode: LockMode | null;
+  /** How long the lock has been held, in milliseconds. */
+  readonly since_ms: number;
+  /** The number of clients that hold the lock. */
+  readonly held: number;
+  /** The first three clients that hold the lock. */
+  readonly holders: readonly LockClient[];
+  /** The number of clients that are waiting for the lock. */
+  readonly waiting: number;
+  /** The first three clients in the lock's wait queue. */
+  readonly queue: readonly LockClient[];
+}
+
+/** A file version and the nodes that store it. */
+export interface RecentFile {
+  /** The file's path, such as `docs/notes.txt`. */
+  readonly path: string;
+  /** The version number. It is higher than that of every earlier change to any file. */
+  readonly version: number;
+  /** The file's size, in bytes. */
+  readonly size: number;
+  /** The ids of the nodes that have a complete copy of the file. */
+  readonly on: readonly string[];
+  /** The ids of the nodes that do not have a complete copy of the file yet. */
+  readonly missing: readonly string[];
+}
+
+/** The state of one node, as `cluster.observe()` and the admin request `status` report it. */
+export interface NodeState {
+  /** The node's id. */
+  readonly node: string;
+  /** The name of the node's cluster. */
+  readonly cluster: string;
+  /** The node's address, as `host:port`. */
+  readonly address: string;
+  /** The node's process id. */
+  readonly pid: number;
+  /** The Concord version that the node runs. */
+  readonly version: string;
+  /** The node's uptime, in milliseconds. */
+  readonly started_ms: number;
+  /** The number of Raft groups that the node leads. */
+  readonly leads: number;
+  /** All cluster members that the node knows of, including itself. */
+  readonly members: readonly MemberState[];
+  /** On the coordination group's leader: members with a heartbeat response within `election_ms`. Absent in 0.2.0. */
+  readonly responsive?: readonly string[];
+  /** The number of shards in the cluster, or 0 if the node does not know it yet. */
+  readonly shards: number;
+  /** The replication factor. Absent before the node knows the cluster map, and from releases up to 0.2.0. */
+  readonly replicas?: number;
+  /** The state of each of the node's replicas, by Raft group name. */
+  readonly groups: Readonly<Record<string, GroupState>>;
+  /** The number of open sessions in the cluster, as far as the node knows. */
+  readonly sessions: number;
+  /** The number of client applications that are connected to the node. */
+  readonly clients: number;
+  /**
+   * The node's disk space. `ok`: enough. `low`: no space for the next log segment. `full`: the current segment is also
+   * nearly used up, or writes to it keep failing.
+   */
+  readonly space: 'ok' | 'low' | 'full';
+  /** The node's disk usage. */
+  readonly bytes: {
+    /** The size of the write-ahead log, in bytes. */
+    readonly log: number;
+    /** The size of the state store, in bytes. */
+    readonly base: number;
+  };
+  /** The state of the node's rebuild from its peers, or null if none is in progress. */
+  readonly repair: RepairState | null;
+  /** Statistics of the node's cache. Absent if the node has no cache. */
+  readonly cache?: CacheState;
+  /** Up to 8 most recently used queues of the shards that the node leads. Absent in releases without work queues. */
+  readonly queues?: readonly QueueState[];
+  /** On the coordination group's leader: up to 8 contended or recently acquired locks. Absent in older releases. */
+  readonly locks?: readonly LockState[];
+  /** On the leader of the coordination group `c`: up to 8 most recently written files. Absent in older releases. */
+  readonly files?: readonly RecentFile[];
+  /** The number of commands and reads, including cached ones, served since node start. Absent in older releases. */
+  readonly served?: number;
+  /** The members whose wall clocks are wrong, or null if the node knows of none. Absent in older releases. */
+  readonly clocks?: ClockSkew | null;
+  /** When the node's certificate expires, in Unix ms, if within a week; otherwise null. Absent in older releases. */
+  readonly certificate_ends?: number | null;
+  /** The 20 slowest commands served as leader in the last hour, slowest first. Absent in older releases. */
+  readonly slowest?: readonly SlowCommand[];
+  /** The injected faults that are active on the node. Absent if fault injection is disabled. */
+  readonly faults?: readonly Fault[];
+}
+
+/** A slow command, timed from its arrival at the leader to its response, excluding time in a wait queue. */
+export interface SlowCommand {
+  /** The command as text, as `concord log` prints it. */
+  readonly command: string;
+  /** The name of the client that sent the command, or `''` if its session has ended. */
+  readonly client: string;
+  /** The Raft group that ran the command. */
+  readonly group: string;
+  /** The log index of the command's entry. */
+  readonly index: number;
+  /** The command's latency, in milliseconds. */
+  readonly ms: number;
+  /** The time since the command's response, in milliseconds. */
+  readonly since_ms: number;
+  /** What the leader waited for, longest wait first. */
+  readonly waits: readonly SlowWait[];
+}
+
+/**
+ * One part of a slow command's latency. `what`, `where` and `who` mean the same as in `TraceSpan`, except that `who` is
+ * `''` if there is no other party.
+ */
+export interface SlowWait extends Pick<WaitInterval, 'what' | 'where' | 'who'> {
+  /** The duration of the wait, in milliseconds. */
+  readonly ms: number;
+}
+
+/** The members whose wall clocks are wrong by a minute or more. */
+export interface ClockSkew {
+  /** True if a majority of members agrees on the time. If false, offsets are relative to the reporting node's clock. */
+  readonly agreed: boolean;
+  /** How far each such member's clock is ahead, in milliseconds, by node id. Negative if the clock is behind. */
+  readonly ahead_ms: Readonly<Record<string, number>>;
+}
+
+/** The fields of a `NodeState` that have changed since the previous update. */
+export type NodeStateDelta = Partial<Omit<NodeState, 'groups'>> & {
+  /** The complete state of each Raft group replica that has changed, or null if the node no longer has that replica. */
+  readonly groups?: Readonly<Record<string, GroupState | null>>;
+};
+
+/** @deprecated Use `InstalledSnapshot`. */
+export type Installed = InstalledSnapshot;
+
+/** @deprecated Use `DataCorruption`. */
+export type Damage = DataCorruption;
+
+/** @deprecated Use `SlowCommand`. */
+export type SlowState = SlowCommand;
+
+/** @deprecated Use `ClockSkew`. */
+export type WrongClocks = ClockSkew;

@@ -1,0 +1,41 @@
+/**
+ * Declares the range of each number and encoded value in an operation's argument. The validator applies a bound to new
+ * requests only. A bound never changes a field's `check`, which must keep accepting committed entries and stored rows.
+ */
+
+import { bytes, type Field, type FieldShape } from '../../encoding/fields.js';
+import type { ErrorCode } from '../../errors.js';
+
+/** Restricts a number, or a string's length, to a range. Other values are rejected with the error `code`. */
+export function ranged<T extends number | string>(
+  name: string,
+  field: Field<T>,
+  min: number,
+  max: number,
+  code: ErrorCode = 'INVALID',
+): Field<T> {
+  return { ...field, bound: { kind: 'range', name, min, max, code } };
+}
+
+/** Declares a number that is only compared, stored or returned, so that every value of its type is safe. */
+export const identifier = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
+
+/** Declares a count that the operation's handler clamps to `max`. */
+export const clamped = (name: string, field: Field<number>, max: number, min = 0): Field<number> =>
+  withFullRange(name, field, `treated as at most ${max}`, min);
+
+/** Declares a count or duration that costs no work or memory, and whose sums saturate or fit in stored rows. */
+export const quantity = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
+
+/** Declares bytes that nodes store and return without interpreting them. */
+export const opaque = (name: string, max: number): Field<Buffer> => encoded(name, max, 0);
+
+/** Declares bytes that nodes decode if their length is at most `decoded_max`. Such a value must be decodable. */
+export function encoded(name: string, max: number, decoded_max: number): Field<Buffer> {
+  return { ...bytes(max), bound: { kind: 'value', name, decoded_max } };
+}
+
+function withFullRange(name: string, field: Field<number>, note = '', lowest = 0): Field<number> {
+  const { min, max } = field.shape as Extract<FieldShape, { kind: 'integer' }>;
+  return { ...field, bound: { kind: 'range', name, min: Math.max(min, lowest), max, code: 'INVALID', note } };
+}

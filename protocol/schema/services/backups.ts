@@ -1,0 +1,30 @@
+/** Declares the backup service. It replicates the time of the last complete backup, so every node can report it. */
+
+import { named, tuple, u53 } from '../../encoding/fields.js';
+import { identifier } from '../primitives/bounds.js';
+import { gauge } from '../primitives/metric.js';
+import { BACKUP_ACCESS } from '../primitives/permissions.js';
+import { command } from './service.js';
+
+export const BACKUP_SERVICE = {
+  home: 'c',
+  limits: {},
+  metrics: {
+    last_backup_time_seconds: gauge(
+      'seconds',
+      [],
+      'Unix time at which the last complete backup finished, or 0 if there has been none.',
+    ),
+  },
+  operations: {
+    'backup.done': command(182, {
+      since: 4,
+      needs: BACKUP_ACCESS,
+      argument: tuple(identifier('client_time', u53)),
+      result: named('recorded time', u53),
+      meaning:
+        "Records the time at which a complete backup was written. Argument: `[client time in ms since 1970]`. Result: the recorded time. If the cluster knows the wall-clock time, it records its own time instead of the client's.",
+      text: () => 'backup completed',
+    }),
+  },
+} as const;

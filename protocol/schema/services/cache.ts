@@ -1,0 +1,367 @@
+/**
+ * Declares the shards' part of the coherent cache: which cache holds each key, and its newest flushed value. A *cache
+ * line* is one cache's copy of one key, and a cache is a client with a session.
+ */
+
+import { between, either, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { isPrintable } from '../../util/printable.js';
+import { clamped, identifier, opaque, quantity, ranged } from '../primitives/bounds.js';
+import { counter, gauge, limited } from '../primitives/metric.js';
+import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
+import { formatEncoded, formatMsFlag } from './command-format.js';
+import { scopedListing } from './scoped.js';
+import { command, limit, type NamingRule, read } from './service.js';
+
+const limits = {
+  value_bytes_max: limit(900_000, 'Size of the value of a key.'),
+  key_version_max: limit(
+    2 ** 52 + 2 ** 40,
+    'Highest version in a cache `record`. Leaves room to increment the version.',
+  ),
+  writers_max: limit(64, 'Items in the list at the end of a cache `record`.'),
+  lines_per_command_max: limit(
+    1000,
+    'Cache lines in one `line.give` or `line.recover`, and rows in one `line.list` response.',
+  ),
+  cache_keys_max: limit(
+    250_000,
+    'Keys in a shard that have a value or are held by a cache. At the limit: `KEY_LIMIT`.',
+  ),
+  cache_holds_max: limit(
+    500_000,
+    'Cache lines of a shard that caches hold, counted once per cache. At the limit, readers get the value but cannot cache it, and writers get `KEY_LIMIT`.',
+  ),
+  cache_waiting_bytes_max: limit(
+    64 << 20,
+    'Total size of the commands that wait for keys of a shard. At the limit: `WAIT_LIMIT`.',
+  ),
+  key_waiters_max: limit(10_000, 'Commands that wait for one key. At the limit: `WAIT_LIMIT`.'),
+  sharers_max: limit(1000, 'Caches that share one cache line. Further readers get the value but cannot cache it.'),
+};
+
+/** Joiners within emoji (👨‍👩‍👧) or Persian text. Elsewhere they would only make identical-looking keys differ. */
+const JOINERS = /(?<=[^\p{ASCII}\p{Cf}])[\u200c\u200d](?=[^\p{ASCII}\p{Cf}])/gu;
+
+/**
+ * The naming rule for keys. Queue and lock names are stricter: joiners in them have been rejected since the first
+ * release, and replicas that apply the same log must agree.
+ */
+export const KEY_NAMING: NamingRule = {
+  isValid: (name) => name !== '' && isPrintable(name.replace(JOINERS, '')),
+  rule: 'a key must have 1 to 255 characters, and no control or invisible characters',
+};
+
+/** The modes of `line.take`. S: shared. E: exclusive if no other cache holds the line, else shared. X: exclusive. */
+export const TAKE_MODE = { S: 1, E: 2, X: 3 } as const;
+
+/** The state in which a cache holds or keeps a cache line: not at all (I), shared (S) or exclusive (E). */
+export const HOLD_STATE = { I: 0, S: 1, E: 2 } as const;
+
+/**
+ * The state of a cache line, which is a cache's copy of a key. `M` (modified): the only copy, and newer than the
+ * shard's value. `E` (exclusive): the only copy. `S` (shared): other caches may have copies. `I` (invalid): not cached.
+ */
+export type LineState = 'M' | 'E' | 'S' | 'I';
+
+/** An event on a cache line. `share`: another cache wants to read the key. `invalidate`: it wants to write it. */
+export type LineEvent = 'read' | 'write' | 'share' | 'invalidate' | 'flush' | 'evict';
+
+/**
+ * Why a cache line changed its state. `read`, `write`: this cache accessed the key. `share`, `invalidate`: another
+ * cache wants to read or write the key. `flush`: the value was written back to its shard. `evict`: the line was
+ * evicted. `expire`: the copy had expired and was requested again. `end`: the cache's session ended.
+ */
+export type LineChangeCause = LineEvent | 'expire' | 'end';
+
+/** A cache line's ownership in its shard. An orphan's owner has ended, so its backup replica must recover it. */
+export const LINE_OWNERSHIP = { free: 0, shared: 1, owned: 2, orphan: 3 } as const;
+
+/** Client name prefixes of node caches and near caches. If another client closes such a session, it ends by TTL. */
+export const CACHE_CLIENT_PREFIX = { node: 'cache:', near: 'near:' } as const;
+
+/**
+ * The session TTL of a cache. If a cache crashes, others wait this long for its cache lines. If its node led `c`, the
+ * TTL restarts after the election, and both together take less than 5 s.
+ */
+export const CACHE_SESSION_TTL_MS = 2500;
+
+export function isCacheClient(name: string): boolean {
+  return Object.values(CACHE_CLIENT_PREFIX).some((prefix) => name.startsWith(prefix));
+}
+
+/** The ID of the node whose cache has this client name, or undefined if the client is not a node's cache. */
+export function nodeOfCache(name: string): string | undefined {
+  return name.startsWith(CACHE_CLIENT_PREFIX.node) ? name.slice(CACHE_CLIENT_PREFIX.node.length) : undefined;
+}
+
+/** The bits of `flags` in `cache_read`. Nodes of release 0.2.0 ignore them. */
+export const READ_FLAGS = {
+  /** If the key has a value, the reply has empty bytes instead of the value. */
+  noValue: 1,
+  /** If the node does not hold the cache line, it replies with nil and does not request the line. */
+  heldOnly: 2,
+} as const;
+
+/**
+ * As the only item in a record's list: the value keeps the expiry with which the cache line was granted, so the shard
+ * keeps its stored expiry time. Shards of release 0.2.0 ignore the item, and use the record's remaining TTL.
+ */
+export const SAME_EXPIRY = [0, 0, 0] as const;
+
+const session = identifier('session', u53);
+const key = text(LIMITS.name_length_max);
+const value = orNull(opaque('value', limits.value_bytes_max.value));
+const { lines_per_command_max, sharers_max } = limits;
+const version = identifier('version', u53);
+// A cache acknowledges a write before it flushes the record, so a record must accept every TTL that a write accepts.
+const expire_ms = quantity('expire_ms', u53);
+const pageSize = clamped('limit', u32, lines_per_command_max.value);
+
+/**
+ * [value or null, version, remaining TTL in ms or 0 for none, list]. The list was meant for the last writes of clients.
+ * Shards store it unchanged, and caches send it empty or with `SAME_EXPIRY`.
+ */
+const RECORD = tuple(
+  value,
+  ranged('version', u53, 0, limits.key_version_max.value),
+  expire_ms,
+  list(tuple(session, identifier('number', u53), version), limits.writers_max.value),
+);
+const record = named('record', RECORD);
+
+/** The condition of a write: none, an expected version (0: the key does not exist), or an expected value. */
+const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
+
+const LIST_LINES = read(87, {
+  since: 2,
+  needs: READ_ALL_ACCESS,
+  argument: tuple(key, key, pageSize),
+  takes: 'invalid argument for line.list: expected [glob, after, limit]',
+  result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
+  meaning:
+    'Lists the cache lines (cached keys) of one shard in key order. Argument: `[glob, key after which to start, maximum rows]`. Result: one row per key, `[key, version, ownership, owner, sharers, waiting requests]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
+  text: ([glob]) => `lines ${glob}`,
+});
+
+const LIST_KEYS = read(89, {
+  since: 3,
+  needs: READ_ALL_ACCESS,
+  argument: tuple(key, key, pageSize),
+  result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
+  meaning:
+    'Lists the cache keys of one shard in order, one page at a time. Argument: `[prefix, key after which to start, page size]`. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
+  text: ([prefix]) => `keys ${prefix}`,
+});
+
+export const CACHE_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {
+    cache_hits_total: counter('reads', [], "Reads that this node's cache served from memory."),
+    cache_misses_total: counter('reads', [], "Reads for which this node's cache had to query a shard or wait."),
+    cache_writes_total: counter('writes', [], "Write requests received by this node's cache."),
+    cache_invalidations_total: counter(
+      'lines',
+      [],
+      "Cache lines that this node's cache invalidated because another cache wrote the key.",
+    ),
+    cache_write_backs_total: counter(
+      'records',
+      [],
+      "Modified values that this node's cache wrote back to their shards.",
+    ),
+    cache_evictions_total: counter(
+      'lines',
+      [],
+      "Cache lines evicted from this node's cache, to free space or on request.",
+    ),
+    cache_transitions_total: counter(
+      'changes',
+      ['from', 'to', 'cause'],
+      "State transitions of cache lines in this node's cache, by cause. States: M (modified), E (exclusive), S (shared), I (invalid).",
+    ),
+    cache_lines: gauge('lines', ['state'], "Cache lines (cached keys) in this node's cache, by state."),
+    cache_keys: limited('keys', ['group'], 'Keys in the shard that have a value or are held by a cache.'),
+    cache_holds: limited(
+      'holds',
+      ['group'],
+      'Cache lines of the shard that caches hold, counted once per cache. At the limit, readers get values but cannot cache them.',
+    ),
+    cache_orphans: limited(
+      'lines',
+      ['group'],
+      "Cache lines of the shard whose owner's session has ended, and that wait for recovery from the backup replica.",
+    ),
+    cache_waiting_bytes: limited('bytes', ['group'], 'Total size of the commands that wait for a key in the shard.'),
+    cache_waited_for: gauge(
+      'requests',
+      ['cache'],
+      'Requests that wait for a cache line, by the cache that must relinquish it. Covers the shards that this node leads.',
+    ),
+    cache_recalls_total: counter(
+      'recalls',
+      [],
+      'Requests to caches to relinquish a cache line, in all shards that have a replica on this node.',
+    ),
+    cache_losses_total: counter(
+      'lines',
+      [],
+      'Cache lines reset to their last flushed value because both the owner and the backup replica were lost. Writes acknowledged in the preceding second may be lost.',
+    ),
+  },
+  operations: {
+    // An exclusive cache line blocks all other readers, so every mode that can grant one needs write permission.
+    'line.take': command(80, {
+      lasting: ['wait', 'hold'],
+      since: 2,
+      needs: ([mode], name) => [mode === TAKE_MODE.S ? readAccess('key', name) : writeAccess('key', name)],
+      about: KEY_NAMING,
+      argument: tuple(named('u32', identifier('mode', between(TAKE_MODE.S, TAKE_MODE.X))), session),
+      takes: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
+      result: tuple(u53, u32, record, session),
+      meaning:
+        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
+      text: ([mode], name) => `take ${name} ${letterOf(TAKE_MODE, mode)}`,
+    }),
+    'line.give': command(81, {
+      since: 2,
+      // Relinquishing a cache line affects and reveals only a hold of the caller's own session.
+      needs: (lines) =>
+        lines.flatMap(([key, , keptState, , record]) =>
+          record === null && keptState !== HOLD_STATE.E ? NO_PERMISSION : writeAccess('key', key),
+        ),
+      argument: list(
+        tuple(key, identifier('grant', u53), ranged('state', u32, HOLD_STATE.I, HOLD_STATE.E), session, orNull(record)),
+        lines_per_command_max.value,
+      ),
+      takes: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
+      result: list(flag, lines_per_command_max.value),
+      meaning:
+        "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. Argument: one item `[key, grant, state to keep, backup, record]` per key, all of the same shard. Result: a success flag per item. `grant` and `backup` are as in `line.take`, and an item fails if its grant is not the current one. The state to keep is 0 (none), 1 (shared) or 2 (exclusive). `record` has the value and its version, or is nil if the shard already has the value. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
+      text: (lines) => {
+        const [key, , keptState] = lines[0] ?? [];
+        return lines.length === 1
+          ? `give ${key}, keep ${letterOf(HOLD_STATE, keptState)}`
+          : `give ${lines.length} lines`;
+      },
+    }),
+    'line.recover': command(82, {
+      since: 2,
+      needs: ([, , records]) => records.map(([key]) => writeAccess('key', key)),
+      argument: tuple(session, flag, list(tuple(key, record), lines_per_command_max.value)),
+      takes: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
+      result: u53,
+      meaning:
+        "Stores the unflushed writes of a cache whose session has ended. The sender is that cache's backup replica, which has copies of those writes. Argument: `[session of the ended cache, last, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. If `last` is true, the shard also frees the ended cache's lines for which the sender is the backup replica.",
+      text: ([owner, , lines]) => `recover ${lines.length} lines of ${owner}`,
+    }),
+    'line.save': command(88, {
+      since: 3,
+      needs: ([, records]) => records.map(([key]) => writeAccess('key', key)),
+      argument: tuple(session, list(tuple(key, record), lines_per_command_max.value)),
+      takes: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
+      result: u53,
+      meaning:
+        "Stores the unflushed writes of a cache that has become unreachable. That cache's backup replica, which has copies of the writes, sends them in case it fails too. Argument: `[session of the unreachable cache, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. The unreachable cache keeps its cache lines, but from then on the shard accepts its records only if they are newer.",
+      text: ([owner, lines]) => `save ${lines.length} lines of ${owner}`,
+    }),
+    'line.reclaim': command(154, {
+      since: 4,
+      needs: OPERATE_ACCESS,
+      argument: tuple(session, flag),
+      result: u53,
+      meaning:
+        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. The leader of a shard sends it if a cache does not relinquish a line in time. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session.',
+      text: ([sessionId, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${sessionId}`,
+    }),
+    'line.write': command(83, {
+      lasting: ['wait'],
+      since: 2,
+      needs: { fromName: (name) => writeAccess('key', name) },
+      grows: writesValue,
+      about: KEY_NAMING,
+      argument: tuple(value, expire_ms, CONDITION),
+      takes: 'invalid argument for line.write: expected [value, expire_ms, condition]',
+      result: tuple(u53),
+      meaning:
+        "Writes a cache key through the Raft log. Argument: `[value or nil to delete the key, TTL in ms or 0 for none, condition]`. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
+      text: ([newValue, expire_ms, condition], name) => {
+        const [kind, expected] = condition ?? [];
+        const versionFlag = kind === 'version' ? ` --if-version ${expected}` : '';
+        const from = kind === 'value' ? ` ${formatExpected(expected)}` : '';
+        const to = newValue === null ? '' : ` ${formatEncoded(newValue)}`;
+        const verb = kind === 'value' ? 'cas' : newValue === null ? 'del' : 'write';
+        return `${verb} ${name}${from}${to}${versionFlag}${formatMsFlag('expire', expire_ms)}`;
+      },
+    }),
+    'line.update': command(147, {
+      lasting: ['wait'],
+      since: 4,
+      needs: { fromName: (name) => writeAccess('key', name) },
+      grows: true,
+      about: KEY_NAMING,
+      argument: tuple(opaque('value', limits.value_bytes_max.value), version),
+      result: tuple(u53),
+      meaning:
+        'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Argument: `[value, expected version]`, where version 0 means that the key does not exist. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: ([newValue, version], name) => `update ${name} ${formatEncoded(newValue)} --if-version ${version}`,
+    }),
+    'line.read': command(84, {
+      lasting: ['wait'],
+      since: 2,
+      about: KEY_NAMING,
+      needs: { fromName: (name) => readAccess('key', name) },
+      argument: tuple(),
+      takes: 'invalid argument for line.read: expected []',
+      result: tuple(value, u53),
+      meaning:
+        'Reads a cache key through the Raft log, which is required for a read with a fencing token. Argument: `[]`. Result: `[value, version]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: (_, name) => `read ${name}`,
+    }),
+    'line.watch': read(85, {
+      since: 2,
+      needs: ([session]) => [{ session }],
+      argument: tuple(session),
+      takes: 'invalid argument for line.watch: expected [session]',
+      result: tuple(list(tuple(key, u53, u32), LIMITS.items_max), list(tuple(session, key), LIMITS.items_max)),
+      meaning:
+        "Subscribes a cache to a shard's requests to relinquish or recover cache lines (copies of keys). Send it to the shard's leader, and again after a leader change or a reconnect. Argument: `[session of the cache]`. Result: two lists of open requests. The first has `[key, grant, state to keep]` for each line that the cache must relinquish. The second has `[owner, key]` for each line that the cache must recover, as the backup replica of an owner whose session has ended. Later requests arrive as `recalls` messages on the same connection.",
+      text: ([sessionId]) => `watch lines of ${sessionId}`,
+    }),
+    'line.find': read(86, {
+      since: 2,
+      needs: { fromName: (name) => readAccess('key', name) },
+      argument: tuple(),
+      ignoresArgument: true,
+      result: orNull(
+        named(
+          '[u53, u32, session, session, list of session, u53, u53, u53]',
+          tuple(u53, u32, session, session, list(session, sharers_max.value), u53, u53, u53),
+        ),
+      ),
+      meaning:
+        'Returns which caches hold a key, according to its shard. Argument: `[]`. Result: nil, or `[version, ownership, session of the owner, session of its backup replica, [sessions with a shared copy], waiting requests, bytes, remaining TTL in ms]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
+      text: (_, name) => `line ${name}`,
+    }),
+    'line.list': LIST_LINES,
+    'line.list_scoped': scopedListing(158, 'key', 'line.list', LIST_LINES),
+    'line.keys': LIST_KEYS,
+    'line.keys_scoped': scopedListing(159, 'key', 'line.keys', LIST_KEYS),
+  },
+} as const;
+
+const NIL_TAG = 0xc0;
+
+/** True if the encoded argument of a `line.write` sets a value, and false if it deletes the key. */
+function writesValue(argument: Buffer): boolean {
+  return argument[1] !== NIL_TAG;
+}
+
+function letterOf(letters: Readonly<Record<string, number>>, number: number | undefined): string {
+  return Object.keys(letters).find((letter) => letters[letter] === number) ?? '?';
+}
+
+function formatExpected(expected: Buffer | null): string {
+  return expected === null ? 'null' : formatEncoded(expected);
+}

@@ -1,0 +1,139 @@
+/**
+ * Declares the cluster map: the members, and the intended nodes of each shard. The voters of a Raft group are in that
+ * group's configuration, which follows the map (node/docs/design/raft.md).
+ */
+
+import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, ranged } from '../primitives/bounds.js';
+import { limited } from '../primitives/metric.js';
+import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
+import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../primitives/replication.js';
+import { command, read } from './service.js';
+
+/** `leaving`: still a member while its replicas move away, but gets no new ones. `removed`: only its ID remains. */
+export const MEMBER_STATES = ['member', 'leaving', 'removed'] as const;
+export type MembershipState = (typeof MEMBER_STATES)[number];
+
+export const NODE_ID_PATTERN = /^[A-Za-z][A-Za-z0-9_.-]{0,31}$/;
+export const NODE_ID_RULE = 'a letter followed by up to 31 letters, digits, dots, underscores or hyphens';
+
+const id = text(LIMITS.id_length_max);
+const address = text(LIMITS.address_length_max);
+const incarnation = text(LIMITS.incarnation_length_max);
+const index = named('index', u53);
+const state = named('state', oneOf(...MEMBER_STATES));
+
+const node = named('id', id);
+const nodeList = (label: string) => named(label, list(id, LIMITS.members_max));
+const member = [node, named('address', address), named('incarnation', incarnation)] as const;
+const MEMBER_ROWS = list(tuple(...member, state, index), LIMITS.member_names_max);
+
+export const CLUSTER_SERVICE = {
+  home: 'c',
+  /** The limits on members and node IDs are in `LIMITS`. */
+  limits: {},
+  metrics: {
+    members: limited('nodes', ['group'], 'Members of the cluster, including those that are leaving.'),
+    member_names: limited(
+      'names',
+      ['group'],
+      'Node IDs that the cluster has ever used, including those of removed members. At the limit, no new node can join.',
+    ),
+  },
+  operations: {
+    'member.join': command(64, {
+      since: 1,
+      needs: OPERATE_ACCESS,
+      grows: true,
+      argument: tuple(id, address, incarnation),
+      takes: 'invalid argument for member.join: expected [id, address, incarnation]',
+      result: tuple(
+        named('cluster', text(LIMITS.name_length_max)),
+        named('shards', u32),
+        nodeList('initial members'),
+        list(tuple(...member), LIMITS.members_max),
+        index,
+      ),
+      meaning:
+        "Adds a node to the cluster. Argument: `[node ID, address, incarnation]`, where the incarnation is the random ID of the node's data directory. Result: `[full cluster name, shard count, initial members, current members, index]`. The log of every Raft group starts with the initial members. `index` is the log entry as of which the member list is current. The command is idempotent. For an existing member, it records a changed address and cancels a removal in progress. A node ID belongs to one incarnation permanently: joining with another fails with `NAME_TAKEN`.",
+      text: ([nodeId, nodeAddress]) => `join ${nodeId} at ${nodeAddress}`,
+    }),
+    'member.move': command(176, {
+      since: 4,
+      needs: OPERATE_ACCESS,
+      argument: tuple(id, address, incarnation),
+      takes: 'invalid argument for member.move: expected [id, address, incarnation]',
+      result: flag,
+      meaning:
+        'Records the new address of a cluster member. A node sends it when its address has changed. Argument: `[node ID, address, incarnation]`. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
+      text: ([nodeId, nodeAddress]) => `move ${nodeId} to ${nodeAddress}`,
+    }),
+    'member.leave': command(65, {
+      since: 1,
+      needs: OPERATE_ACCESS,
+      argument: tuple(id),
+      takes: 'invalid argument for member.leave: expected [id]',
+      result: state,
+      meaning:
+        'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved. Argument: `[node ID]`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
+      text: ([nodeId]) => `leave ${nodeId}`,
+    }),
+    'member.list': read(66, {
+      since: 1,
+      needs: READ_ALL_ACCESS,
+      argument: tuple(),
+      takes: 'invalid argument for member.list: expected []',
+      result: MEMBER_ROWS,
+      meaning:
+        'Lists all current and former members of the cluster, in ID order. Argument: `[]`. Result: one row `[node ID, address, incarnation, state, index]` per member. The state is `"member"`, `"leaving"` or `"removed"`, and `index` is the log entry that last admitted the member. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
+      text: () => 'member.list',
+    }),
+    'member.page': read(68, {
+      since: 4,
+      needs: READ_ALL_ACCESS,
+      argument: tuple(id, clamped('most', u32, LIMITS.member_names_max)),
+      result: tuple(MEMBER_ROWS, named('more', flag)),
+      meaning:
+        'Lists the current and former members of the cluster, one page at a time. Argument: `[node ID after which to start, page size]`. Result: `[rows as in member.list, whether more members follow]`.',
+      text: () => 'member.page',
+    }),
+    'member.zone': command(170, {
+      since: 4,
+      needs: OPERATE_ACCESS,
+      argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
+      result: named('changed', flag),
+      meaning:
+        'Sets the zone (failure domain) of a member. A node sends it whenever the zone that the cluster has recorded differs from its own `zone` setting. Argument: `[node ID, zone or "" for none]`. Result: whether the zone changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
+      text: ([nodeId, zone]) => (zone === '' ? `${nodeId} has no zone` : `${nodeId} is in zone ${zone}`),
+    }),
+    'shard.replicas': command(171, {
+      since: 4,
+      needs: OPERATE_ACCESS,
+      argument: tuple(ranged('replicas', u32, 1, REPLICAS_MAX)),
+      result: named('previous', u32),
+      meaning:
+        'Sets the replication factor: the number of replicas of each shard. Argument: `[replication factor]`. Result: the previous replication factor. Each shard then moves in the background to that many members, or to all members if there are fewer. `shard.map` shows the progress.',
+      text: ([replicas]) => `replicas ${replicas}`,
+    }),
+    'shard.map': read(67, {
+      since: 1,
+      needs: READ_ALL_ACCESS,
+      argument: tuple(),
+      takes: 'invalid argument for shard.map: expected []',
+      result: list(
+        tuple(
+          named('shard', text(LIMITS.group_length_max)),
+          nodeList('replicas'),
+          named('leader', id),
+          named('epoch', u53),
+          named('settled', flag),
+        ),
+        LIMITS.shards_max,
+      ),
+      meaning:
+        'Returns the nodes on which each shard should be placed. Argument: `[]`. Result: one row per shard, `[shard, nodes that should have a replica, preferred leader or "", epoch, settled]`. The epoch increases with every change of the placement. `settled` is true once the shard has reached that placement.',
+      text: () => 'shard.map',
+    }),
+  },
+} as const;

@@ -1,0 +1,262 @@
+/**
+ * Declares the file service. The coordination group `c` stores paths and versions. The contents are stored outside the
+ * Raft log, in immutable chunks that are identified by their SHA-256.
+ *
+ * A file's *root* identifies its contents. For a single-chunk file, it is the hash of that chunk. For a longer file, it
+ * is the hash of the *index*: the concatenated chunk hashes, also stored as a chunk. An empty file has no chunks, and
+ * its root is the SHA-256 of no bytes. A *version* comes from one counter for all files, so it is never reused.
+ */
+
+import {
+  type Field,
+  FieldError,
+  type FieldValue,
+  flag,
+  list,
+  named,
+  oneOf,
+  orNull,
+  text,
+  tuple,
+  u32,
+  u53,
+  withMaxLength,
+} from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, identifier, ranged } from '../primitives/bounds.js';
+import { counter, gauge, limited } from '../primitives/metric.js';
+import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
+import { scopedListing } from './scoped.js';
+import { command, limit, read, type StagedFile } from './service.js';
+
+const limits = {
+  file_bytes_max: limit(4 * 2 ** 30, 'Size of a file.'),
+  chunk_bytes_max: limit(1 << 19, 'Size of a file chunk. Every chunk of a file except the last has exactly this size.'),
+  taking_bytes_max: limit(
+    64 << 20,
+    'Total size of in-flight `chunk_write` requests on a node. The chunks that the node is replicating have a separate limit of the same size. At the limit: `OVERLOADED`.',
+  ),
+  path_bytes_max: limit(
+    1024,
+    'Size of a file path. Segments are separated by `/`, and must not be empty, `.` or `..`, or contain control characters.',
+  ),
+  files_max: limit(100_000, 'Files in the cluster, including those removed within the last 24 hours.'),
+  versions_max: limit(6, 'Retained versions of a file, including the newest.'),
+  files_per_list_max: limit(1000, 'Files in one `file.list` response.'),
+  hashes_per_message_max: limit(1000, 'Hashes in one `chunks_have`.'),
+  missing_max: limit(1000, 'File versions that a node can report as missing in one `file.holds` command.'),
+  content_type_length_max: limit(255, 'Length of the content type of a file.'),
+  metadata_max: limit(16, 'Metadata entries of a file version.'),
+  metadata_length_max: limit(1000, 'Total length of the metadata names and values of a file version.'),
+  described_max: limit(50_000, 'File versions that have a content type or metadata. At the limit: `FILE_LIMIT`.'),
+  staged_ms_max: limit(1_800_000, 'Cluster time from staging the chunks of a file to committing it with `file.put`.'),
+};
+
+export const HASH_BYTES = 32;
+
+export const HASH_FIELD: Field<Buffer> = {
+  typeName: `${HASH_BYTES} bytes`,
+  shape: { kind: 'bytes', min: HASH_BYTES, max: HASH_BYTES },
+  bound: { kind: 'value', name: 'hash', decoded_max: 0 },
+  check(value) {
+    if (!Buffer.isBuffer(value) || value.length !== HASH_BYTES) throw new FieldError(`expected ${HASH_BYTES} bytes`);
+    return value;
+  },
+};
+
+/** The client name prefix of connections that transfer file chunks, both from nodes and from applications. */
+export const FILE_CLIENT_PREFIX = 'files:';
+
+/** The nodes that must store a file before it is committed: a majority (at least two, if there are two), or all. */
+export const FILE_DURABILITY_LEVELS = ['quorum', 'all'] as const;
+
+const path = named('path', withMaxLength(text(Number.POSITIVE_INFINITY), limits.path_bytes_max.value, 'BAD_PATH'));
+const hash = named('hash', HASH_FIELD);
+const version = named('version', identifier('version', u53));
+const size = ranged('size', u53, 0, limits.file_bytes_max.value, 'TOO_BIG');
+const age_ms = u53;
+/** The state for continuing a file's SHA-256: the eight state words after the last full chunk. */
+const hashState = orNull(HASH_FIELD);
+const node = named('node', text(LIMITS.id_length_max));
+const nodes = list(node, LIMITS.members_max);
+const condition = named('condition', orNull(tuple(oneOf('version'), version)));
+
+const METADATA_PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
+const METADATA_PAIRS = list(METADATA_PAIR, LIMITS.items_max);
+const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
+  typeName: '[[name, text]...]',
+  shape: { kind: 'list', item: METADATA_PAIR, max: limits.metadata_max.value },
+  hasExtraRules: true,
+  check(value) {
+    const { metadata_max, metadata_length_max } = limits;
+    const pairs = METADATA_PAIRS.check(value);
+    const length = pairs.reduce((sum, [name, entry]) => sum + name.length + entry.length, 0);
+    if (length <= metadata_length_max.value && pairs.length <= metadata_max.value) return pairs;
+    throw new FieldError(
+      `metadata is limited to ${metadata_max.value} entries and ${metadata_length_max.value} characters in total`,
+      'TOO_BIG',
+    );
+  },
+};
+
+/** The user-defined attributes of a file version: [content type or '', metadata]. */
+export const FILE_DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
+const description = named('description', FILE_DESCRIPTION);
+
+const PUT_ARGUMENT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, condition);
+const FIND_RESULT = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
+
+const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARGUMENT>): StagedFile => ({
+  path,
+  root,
+  size,
+  nodes,
+});
+
+type VersionCondition = readonly ['version', number] | null;
+
+export function expectedVersion(condition: VersionCondition): number | undefined {
+  const [, version] = condition ?? [];
+  return version;
+}
+
+const formatCondition = (condition: VersionCondition): string =>
+  condition === null ? '' : ` --if-version ${expectedVersion(condition)}`;
+
+const LIST_FILES = read(118, {
+  since: 2,
+  needs: READ_ALL_ACCESS,
+  argument: tuple(
+    text(limits.path_bytes_max.value),
+    text(limits.path_bytes_max.value),
+    clamped('limit', u32, limits.files_per_list_max.value),
+  ),
+  takes: 'invalid argument for file.list: expected [prefix, after, limit]',
+  result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
+  meaning:
+    'Lists files in path order, one page at a time. Argument: `[path prefix, path after which to start, page size]`. Result: one row per file, `[path, version, size, sha256, age_ms, nodes that have the file]`. A page can be short, so continue until a page is empty.',
+  text: ([prefix]) => `ls ${prefix}`,
+});
+
+export const FILE_SERVICE = {
+  home: 'c',
+  limits,
+  metrics: {
+    files: limited('files', ['group'], 'Files in the cluster, including those removed within the last 24 hours.'),
+    file_chunks: gauge('chunks', [], "File chunks on this node's disk."),
+    file_chunk_bytes: gauge('bytes', [], "Total size of the file chunks on this node's disk."),
+    file_versions_missing: gauge('versions', [], 'File versions for which this node does not yet have all chunks.'),
+    file_chunks_fetched_total: counter(
+      'chunks',
+      [],
+      'File chunks fetched from other nodes because they were missing or corrupt on this node.',
+    ),
+    file_fetched_bytes_total: counter('bytes', [], 'Total size of the file chunks fetched from other nodes.'),
+    file_chunks_damaged_total: counter('chunks', [], 'Corrupt file chunks detected on this node, by any read.'),
+    file_chunks_removed_total: counter(
+      'chunks',
+      [],
+      'File chunks deleted from this node because no file references them.',
+    ),
+  },
+  operations: {
+    'file.put': command(112, {
+      since: 2,
+      needs: ([path]) => [writeAccess('file', path)],
+      grows: true,
+      argument: PUT_ARGUMENT,
+      staged: toStagedFile,
+      takes:
+        'invalid argument for file.put: expected [path, root, size, sha256, hash state, staged_at, nodes, condition]',
+      result: tuple(version),
+      meaning:
+        'Commits a new version of a file whose chunks the client has already uploaded. Argument: `[path, root hash, size, sha256, hash state, staged_at, nodes, condition]`. Result: `[new version]`. `nodes` and `staged_at` are the nodes and the time that the `chunks_spread` request returned. `sha256` is nil for a file of at most one chunk, whose root hash is its SHA-256. The hash state lets later appends continue the SHA-256: it is the eight big-endian state words after the last full chunk, or nil. The condition can require that the file has a given version, whose content type and metadata the new version then keeps. If the condition does not hold, the command fails with `CONFLICT` and the detail `version`. If it fails with `RESTAGE`, send `chunks_spread` again and retry.',
+      text: ([name, , bytes, , , , , condition]) => `put ${name}, ${bytes} bytes${formatCondition(condition)}`,
+    }),
+    'file.remove': command(113, {
+      since: 2,
+      needs: ([path]) => [writeAccess('file', path)],
+      argument: tuple(path, condition),
+      takes: 'invalid argument for file.remove: expected [path, condition]',
+      result: tuple(version),
+      meaning:
+        "Removes a file. Its versions can still be read and restored for 24 hours. Argument: `[path, condition on the file's version or nil]`. Result: `[version that records the removal]`.",
+      text: ([name, condition]) => `rm ${name}${formatCondition(condition)}`,
+    }),
+    'file.move': command(114, {
+      since: 2,
+      needs: ([from, to]) => [writeAccess('file', from), writeAccess('file', to)],
+      grows: true,
+      argument: tuple(path, path, condition),
+      takes: 'invalid argument for file.move: expected [from, to, condition]',
+      result: tuple(version),
+      meaning:
+        'Renames a file. Earlier versions stay at the old path. Argument: `[old path, new path, condition on the version at the new path or nil]`. Result: `[version of the file at the new path]`.',
+      text: ([from, to, condition]) => `mv ${from} ${to}${formatCondition(condition)}`,
+    }),
+    'file.revert': command(115, {
+      since: 2,
+      needs: ([path]) => [writeAccess('file', path)],
+      grows: true,
+      argument: tuple(path, version),
+      takes: 'invalid argument for file.revert: expected [path, version]',
+      result: tuple(version),
+      meaning:
+        'Restores an earlier version of a file as a new version, even if the file was removed. Argument: `[path, version to restore]`. Result: `[new version]`.',
+      text: ([name, to]) => `revert ${name} ${to}`,
+    }),
+    'file.holds': command(116, {
+      since: 2,
+      needs: OPERATE_ACCESS,
+      argument: tuple(node, version, list(version, limits.missing_max.value)),
+      takes: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
+      result: flag,
+      meaning:
+        'Records which file versions a node has on its disk. Only nodes send it. Argument: `[node, version, missing]`: the node has the chunks of all file versions up to `version`, except those in the list `missing`. Result: whether the node is a member.',
+      text: ([id, upTo, missing]) => `${id} has all file versions up to ${upTo}, with ${missing.length} missing`,
+    }),
+    'file.find': read(117, {
+      since: 2,
+      needs: ([path]) => [readAccess('file', path)],
+      argument: tuple(path, version),
+      takes: 'invalid argument for file.find: expected [path, version]',
+      result: orNull(FIND_RESULT),
+      meaning:
+        'Looks up one version of a file. Argument: `[path, version or 0 for the newest]`. Result: nil, or `[version, root hash, size, sha256, hash state, age_ms, nodes that have the file, nodes that lack it]`. The hashes are as in `file.put`. For a removed file, version 0 returns nil.',
+      text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
+    }),
+    'file.list': LIST_FILES,
+    'file.list_scoped': scopedListing(160, 'file', 'file.list', LIST_FILES),
+    'file.versions': read(119, {
+      since: 2,
+      needs: ([path]) => [readAccess('file', path)],
+      argument: tuple(path),
+      takes: 'invalid argument for file.versions: expected [path]',
+      result: list(tuple(version, size, orNull(hash), age_ms), limits.versions_max.value + 1),
+      meaning:
+        'Lists the versions of a file, newest first. Argument: `[path]`. Result: one row `[version, size, sha256, age_ms]` per version. `sha256` is nil for a version that records a removal. The list is empty if the file has not existed within the last 24 hours.',
+      text: ([name]) => `versions ${name}`,
+    }),
+    'file.describe': command(120, {
+      since: 3,
+      grows: true,
+      needs: ([[path]]) => [writeAccess('file', path)],
+      argument: tuple(PUT_ARGUMENT, description),
+      staged: ([put]) => toStagedFile(put),
+      result: tuple(version),
+      meaning:
+        'Commits a new version of a file, as `file.put` does, and also sets its content type and metadata. Argument: `[argument of file.put, [content type, [[metadata name, value]...]]]`. Pass `""` for no content type and `[]` for no metadata. Result: `[new version]`.',
+      text: ([[name, , bytes, , , , , condition], [type]]) =>
+        `put ${name}, ${bytes} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}`,
+    }),
+    'file.look': read(121, {
+      since: 3,
+      needs: ([path]) => [readAccess('file', path)],
+      argument: tuple(path, version),
+      result: orNull(tuple(FIND_RESULT, description)),
+      meaning:
+        'Looks up one version of a file, including its content type and metadata. Argument: `[path, version]`. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
+      text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
+    }),
+  },
+} as const;

@@ -1,0 +1,59 @@
+/** Declares lanes: the sequence numbers and cached responses that deduplicate a session's commands in a Raft group. */
+
+import { any, list, named, tuple, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { identifier } from '../primitives/bounds.js';
+import { limited } from '../primitives/metric.js';
+import { NO_PERMISSION } from '../primitives/permissions.js';
+import { command, limit } from './service.js';
+
+/** The maximum number of sequence numbers that the log view shows for a `lane.confirm`. */
+const SHOWN_NUMBERS_MAX = 16;
+
+export const LANE_SERVICE = {
+  home: 'any',
+  limits: {
+    lanes_max: limit(
+      200_000,
+      'Sessions that have run a command in one Raft group, including recently ended sessions. At the limit: `RETRY`.',
+    ),
+    lane_bytes_max: limit(
+      512 << 20,
+      'Total size of the unconfirmed replies and outcomes of all sessions in one Raft group. At the limit: `WINDOW_FULL`.',
+    ),
+    session_bytes_max: limit(
+      16 << 20,
+      'Total size of the unconfirmed replies and outcomes of one session in one Raft group.',
+    ),
+  },
+  metrics: {
+    lanes: limited('lanes', ['group'], 'Sessions that have run a command in the Raft group.'),
+    lane_bytes: limited(
+      'bytes',
+      ['group'],
+      'Total size of the responses that the Raft group caches for deduplication until their sessions confirm them.',
+    ),
+  },
+  operations: {
+    'lane.void': command(3, {
+      since: 1,
+      needs: NO_PERMISSION,
+      argument: tuple(),
+      ignoresArgument: true,
+      result: named('the reply of the cancelled command', any),
+      meaning:
+        'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Argument: `[]`. If that command was already executed, the result is its cached reply. Otherwise `lane.void` fails with `VOID`.',
+      text: (_argument, _name, lane) => `void command ${lane}`,
+    }),
+    'lane.confirm': command(4, {
+      since: 1,
+      needs: NO_PERMISSION,
+      argument: tuple(list(identifier('number', u53), LIMITS.window_max)),
+      takes: 'invalid argument for lane.confirm: expected [[sequence number...]]',
+      result: named('nil', any),
+      meaning:
+        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take` or `queue.consume`. Argument: `[[sequence number of a command...]]`. Result: nil.',
+      text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_NUMBERS_MAX).join(' ')}`,
+    }),
+  },
+} as const;

@@ -1,0 +1,298 @@
+/**
+ * Declares the lock service. A session can have many lock owners, and each request is granted atomically. A lock's
+ * fencing token increases whenever it enters or leaves exclusive mode, so that a former holder's requests are rejected.
+ */
+
+import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
+import { counter, gauge, histogram, limited } from '../primitives/metric.js';
+import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
+import { formatMsFlag, formatOwner } from './command-format.js';
+import { scopedListing } from './scoped.js';
+import { command, limit, read } from './service.js';
+
+/** The wire values of lock modes. Two owners can hold a lock concurrently only as S and S, or as S and U. */
+export const LOCK_MODES = { s: 1, u: 2, x: 3 } as const;
+
+/**
+ * The mode of a lock. `s` (shared): any number of holders. `u` (update): one holder, compatible with shared holders,
+ * and can be upgraded to `x`. `x` (exclusive): one holder and no others.
+ */
+export type LockMode = keyof typeof LOCK_MODES;
+
+export type LockModeNumber = (typeof LOCK_MODES)[LockMode];
+
+const MODE_NAMES = Object.keys(LOCK_MODES) as LockMode[];
+
+/** Returns the letter of a lock mode, or undefined if the number is not a mode, such as 0. */
+export function lockModeName(number: LockModeNumber): LockMode;
+export function lockModeName(number: unknown): LockMode | undefined;
+export function lockModeName(number: unknown): LockMode | undefined {
+  return MODE_NAMES.find((name) => LOCK_MODES[name] === number);
+}
+
+/** The kinds of `lock.news` events: the hold time expired, the lock was revoked, or its release was requested. */
+export const LOCK_EVENT_KINDS = { held_too_long: 1, revoked: 2, asked: 3 } as const;
+
+/**
+ * The kind of `lock.news` event for a lock or permits that were revoked because the user lost the permission. For a
+ * lock, a `revoked` event follows, because release 0.2.0 of the client ignores this kind.
+ */
+export const PERMISSION_LOST_EVENT = 4;
+
+const limits = {
+  locks_per_request_max: limit(64, 'Locks in one `lock.acquire`.'),
+  note_length_max: limit(255, "Length of a holder's note on a lock."),
+  lock_rows_max: limit(500, 'Rows in one response about locks or semaphores.'),
+  lock_sessions_max: limit(8, 'Sessions in one row of `lock.list`.'),
+  locks_max: limit(200_000, 'Locks that are held, waited for, or in their lock delay after the loss of a holder.'),
+  lock_holds_max: limit(400_000, 'Lock holds and lock waits of all sessions.'),
+  session_holds_max: limit(100_000, 'Lock holds and lock waits of one session.'),
+  reentrancy_max: limit(1000, 'Reentrant acquisitions of one lock by one owner.'),
+  lock_waiters_max: limit(100_000, 'Commands that wait for locks, in total.'),
+  lock_queue_max: limit(20_000, 'Commands that wait for one lock.'),
+  lock_news_max: limit(100_000, 'Unconfirmed `lock.news` events of all sessions.'),
+  session_news_max: limit(
+    500,
+    'Unconfirmed `lock.news` events of one session. At the limit, the oldest is dropped; `lock.find` returns the current state.',
+  ),
+};
+
+const name = text(LIMITS.name_length_max);
+const note = text(limits.note_length_max.value);
+const rows_max = limits.lock_rows_max.value;
+
+const ownerArg = identifier('owner', u53);
+const modeArg = ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x);
+const wait_ms = quantity('wait_ms', u32);
+const birth = identifier('birth', u53);
+const tokenArg = identifier('token', u53);
+const sessionArg = identifier('session', u53);
+const pageSize = clamped('limit', u32, rows_max);
+const skip = quantity('skip', u32);
+
+const lock = named('lock', name);
+const session = named('session', u53);
+const client = named('client', name);
+const owner = named('owner', u53);
+const mode = named('mode', u32);
+const token = named('token', u53);
+const duration = (label: string) => named(`${label}_ms`, u53);
+const count = (label: string) => named(label, u32);
+
+const grant = tuple(lock, mode, token);
+const holder = tuple(
+  session,
+  client,
+  owner,
+  mode,
+  count('times'),
+  duration('held'),
+  duration('hold_left'),
+  named('note', note),
+);
+const waiter = tuple(
+  session,
+  client,
+  owner,
+  mode,
+  duration('waited'),
+  duration('left'),
+  named('holds it in a weaker mode', flag),
+);
+
+const LIST_LOCKS = read(38, {
+  since: 1,
+  needs: READ_ALL_ACCESS,
+  argument: either(tuple(name, sessionArg, pageSize), tuple(name, sessionArg, pageSize, name)),
+  takes: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
+  result: list(
+    tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
+    rows_max,
+  ),
+  meaning:
+    'Lists the locks that are held or waited for, in name order. Argument: `[glob, session, limit]` or `[glob, session, limit, after]`, which selects up to `limit` locks whose names match `glob` and sort after the name `after`. A `session` other than 0 selects only the locks of that session.',
+  text: ([glob, sessionId]) => (sessionId === 0 ? `locks ${glob}` : `locks ${glob} of ${sessionId}`),
+});
+
+const LIST_WAITS = read(39, {
+  since: 1,
+  needs: READ_ALL_ACCESS,
+  argument: either(tuple(pageSize), tuple(pageSize, skip)),
+  takes: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
+  result: list(
+    tuple(session, owner, named('mode requested', u32), session, owner, lock, named('mode held', u32)),
+    rows_max,
+  ),
+  meaning:
+    'Lists which lock requests are blocked by which owners: the edges of the wait-for graph. Argument: `[maximum rows]` or `[maximum rows, rows to skip]`. Each row of the result names a waiter and then the owner that blocks it. The mode held is 0 if that owner does not hold the lock, but is ahead in the wait queue.',
+  text: () => 'waits',
+});
+
+export const LOCK_SERVICE = {
+  home: 'c',
+  limits,
+  metrics: {
+    locks: limited(
+      'locks',
+      ['group'],
+      'Locks that are held, waited for, or in their lock delay after the loss of a holder.',
+    ),
+    lock_holds: limited('holds', ['group'], 'Current lock holds. A shared lock counts once per holder.'),
+    lock_waiters: limited('commands', ['group'], 'Commands that wait for locks.'),
+    lock_news: limited(
+      'events',
+      ['group'],
+      'Lock events, such as expiry or revocation, that their sessions have not yet confirmed.',
+    ),
+    lock_acquires_total: counter(
+      'locks',
+      ['mode', 'result'],
+      'Lock acquisition attempts, by mode (s, u, x) and result: granted (immediately), waited (granted after a wait), would_block, timeout, deadlock, refused (rejected or cancelled).',
+    ),
+    lock_wait_seconds: histogram(
+      'seconds',
+      [],
+      'Time that lock requests spent in a wait queue, whatever their result.',
+    ),
+    lock_hold_seconds: histogram('seconds', [], 'Time for which locks were held, however the hold ended.'),
+    lock_deadlocks_total: counter('requests', [], 'Lock requests aborted to resolve a deadlock.'),
+    lock_timeouts_total: counter('requests', [], 'Lock requests that timed out while waiting.'),
+    lock_revoked_total: counter('holds', [], 'Lock holds ended by a revocation.'),
+    lock_held_too_long_total: counter(
+      'holds',
+      [],
+      'Lock holds ended because they exceeded their maximum hold time (hold_ms).',
+    ),
+    lock_holders_lost_total: counter('holds', [], "Lock holds ended because the holder's session ended."),
+    lock_held: gauge('holds', ['mode'], 'Current lock holds, by mode: s (shared), u (update), x (exclusive).'),
+    lock_contended_seconds: gauge(
+      'seconds',
+      ['lock'],
+      'Total time that requests have waited for a lock, for the 20 most contended locks. Can be an overestimate, never an underestimate.',
+    ),
+    lock_contended_requests: gauge(
+      'requests',
+      ['lock'],
+      'Requests that have waited for a lock, for the 20 most contended locks.',
+    ),
+  },
+  operations: {
+    'lock.acquire': command(32, {
+      lasting: ['wait', 'hold'],
+      since: 1,
+      needs: ([, locks]) => locks.map(([lockName]) => writeAccess('lock', lockName)),
+      grows: true,
+      argument: tuple(
+        ownerArg,
+        list(tuple(name, modeArg), limits.locks_per_request_max.value),
+        wait_ms,
+        quantity('hold_ms', u32),
+        quantity('delay_ms', u32),
+        birth,
+        note,
+      ),
+      takes:
+        'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
+      result: list(grant, limits.locks_per_request_max.value),
+      meaning:
+        'Acquires one or more locks atomically. Argument: `[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]`. Result: `[lock, mode, fencing token]` for each lock, in request order. `owner` is a number that the client chooses to identify the holder within its session. The modes are 1 (shared), 2 (update) and 3 (exclusive). If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`. A `hold_ms` above 0 releases the locks automatically after that time. If the session ends while it holds the locks, they stay unavailable for `delay_ms`. `birth` is 0, except in a retry after `DEADLOCK`: pass the `birth` detail of that error, so that the owner keeps its seniority in later deadlocks.',
+      text: ([ownerId, locks, wait_ms, hold_ms, delay_ms, , noteText]) => {
+        const names = locks.map(([lockName]) => lockName).join(' ');
+        const modes = locks.map(([, number]) => modeLetter(number));
+        const modeText = modes.every((lockName) => lockName === modes[0]) ? (modes[0] ?? 'x') : modes.join(',');
+        const verb = wait_ms === 0 ? 'try' : 'acquire';
+        const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}`;
+        return `${verb} ${names} --mode ${modeText}${flags}${noteText === '' ? '' : ` --note ${noteText}`}${formatOwner(ownerId)}`;
+      },
+    }),
+    'lock.release': command(33, {
+      since: 1,
+      // A release affects and reveals only a hold of the caller's own session.
+      needs: NO_PERMISSION,
+      argument: tuple(ownerArg, name, tokenArg, quantity('times', u32)),
+      takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
+      result: tuple(mode, count('times still held'), token),
+      meaning:
+        "Releases a reentrant lock. Argument: `[owner, lock, fencing token or 0, times]`. The owner's hold count decreases by `times`; if `times` is 0, the lock is released completely. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
+      text: ([ownerId, lockName, lockToken, times]) =>
+        `release ${lockName}${lockToken === 0 ? '' : ` --token ${lockToken}`}${times === 0 ? '' : ` x${times}`}${formatOwner(ownerId)}`,
+    }),
+    'lock.convert': command(34, {
+      lasting: ['wait', 'hold'],
+      since: 1,
+      // Converting to shared mode can only weaken a hold of the caller's own session.
+      needs: ([, lockName, newMode]) => (newMode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lockName)]),
+      argument: tuple(ownerArg, name, modeArg, wait_ms, birth),
+      takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
+      result: grant,
+      meaning:
+        'Changes the mode in which an owner holds a lock. Argument: `[owner, lock, new mode, wait_ms, birth]`, with the fields of `lock.acquire`. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
+      text: ([ownerId, lockName, newMode, wait_ms]) =>
+        `convert ${lockName} ${modeLetter(newMode)}${formatMsFlag('wait', wait_ms)}${formatOwner(ownerId)}`,
+    }),
+    'lock.revoke': command(35, {
+      since: 1,
+      needs: OPERATE_ACCESS,
+      argument: tuple(name, quantity('after_ms', u32)),
+      takes: 'invalid argument for lock.revoke: expected [lock, after_ms]',
+      result: tuple(named('token or 0', u53), count('holders')),
+      meaning:
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. Argument: `[lock, after_ms]`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
+      text: ([lockName, after_ms]) => `revoke ${lockName}${formatMsFlag('after', after_ms)}`,
+    }),
+    'lock.news': command(36, {
+      lasting: ['wait'],
+      since: 1,
+      needs: NO_PERMISSION,
+      argument: tuple(identifier('seq', u53), wait_ms),
+      takes: 'invalid argument for lock.news: expected [seq, wait_ms]',
+      result: list(
+        tuple(named('seq', u53), named('kind', u53), owner, lock, token, named('ms', u53)),
+        limits.session_news_max.value,
+      ),
+      meaning:
+        "Returns the events that affect a session's locks, and can wait for the next one. Argument: `[seq, wait_ms]`. The command confirms the events up to the number `seq`, and returns the later ones. Event kind 1: the lock was held longer than its `hold_ms`. Kind 2: the lock was revoked. Kind 3: the holder is asked to release the lock within the event's `ms`. Kind 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (the token is 0). If there are no events, the leader responds with `pending` and sends the result later: an empty list if `wait_ms` passes first. A second `lock.news` of the session ends the wait of the first.",
+      text: ([seq, wait_ms]) => `lock events after ${seq}${formatMsFlag('wait', wait_ms)}`,
+    }),
+    'lock.find': read(37, {
+      since: 1,
+      needs: ([lockName]) => [readAccess('lock', lockName)],
+      argument: either(tuple(name), tuple(name, skip, skip)),
+      takes: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
+      result: orNull(
+        tuple(
+          lock,
+          token,
+          list(holder, rows_max),
+          list(waiter, rows_max),
+          count('holders'),
+          count('waiters'),
+          duration('delay_left'),
+        ),
+      ),
+      meaning:
+        'Returns up to 500 holders and 500 waiters of a lock, and their total counts. Argument: `[lock]`, or `[lock, holders to skip, waiters to skip]` for a later page.',
+      text: ([lockName]) => `lock ${lockName}`,
+    }),
+    'lock.list': LIST_LOCKS,
+    'lock.list_scoped': scopedListing(162, 'lock', 'lock.list', LIST_LOCKS),
+    'lock.waits': LIST_WAITS,
+    'lock.waits_scoped': scopedListing(163, 'lock', 'lock.waits', LIST_WAITS),
+    'lock.fence': read(40, {
+      since: 1,
+      needs: ([lockName]) => [readAccess('lock', lockName)],
+      argument: tuple(name, tokenArg),
+      takes: 'invalid argument for lock.fence: expected [lock, token]',
+      result: tuple(named('valid', flag), token),
+      meaning:
+        'Checks whether a fencing token is still valid, which means that the lock is currently held under that token. Argument: `[lock, token]`. Result: `[valid, current token or 0]`.',
+      text: ([lockName, lockToken]) => `fence ${lockName}:${lockToken}`,
+    }),
+  },
+} as const;
+
+function modeLetter(mode: number): string {
+  return lockModeName(mode) ?? '?';
+}

@@ -1,0 +1,159 @@
+/**
+ * Declares the settings of a queue. Request validation, the state machine, the client library and the CLI all derive
+ * from this table. A setting's name identifies it on the wire and in stored rows, so a released name never changes.
+ */
+
+import { either, type Field, flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { ranged } from '../primitives/bounds.js';
+import { formatExactMs } from './command-format.js';
+
+export type QueueSettingValue = number | boolean;
+
+export type QueueSettingDeclaration = {
+  /** The log entry version that introduced the setting. A shard rejects the setting until it uses that version. */
+  readonly since: number;
+  readonly help: string;
+  /** An example value for the CLI's help. `queue <name> set` accepts only settings that have an example. */
+  readonly example?: string;
+  /** The value that disables the setting. The library represents it as 0, and the CLI prints it as null. */
+  readonly off?: { readonly value: number; readonly meaning: string };
+} & (
+  | { readonly type: 'flag'; readonly default: boolean }
+  /** Durations are in ms. The state machine checks the bounds, so changing them needs a new log entry version. */
+  | { readonly type: 'count' | 'duration'; readonly default: number; readonly min: number; readonly max: number }
+);
+
+const U32_MAX = 2 ** 32 - 1;
+/** No queue holds more messages than this, so this concurrency or a higher one means unlimited. */
+const UNLIMITED_CONCURRENCY = 1_000_000;
+
+export const QUEUE_SETTINGS = {
+  concurrency: {
+    since: 2,
+    type: 'count',
+    default: UNLIMITED_CONCURRENCY,
+    min: 0,
+    max: U32_MAX,
+    off: { value: UNLIMITED_CONCURRENCY, meaning: 'no limit' },
+    help: 'the maximum number of messages in flight across all workers',
+    example: '3',
+  },
+  max_deliver: {
+    since: 2,
+    type: 'count',
+    default: 5,
+    min: 0,
+    max: 255,
+    off: { value: 0, meaning: 'no limit' },
+    help: 'the number of failures after which a message moves to the dead-letter queue',
+    example: '5',
+  },
+  visibility_ms: {
+    since: 2,
+    type: 'duration',
+    default: 30_000,
+    min: 1,
+    max: 43_200_000,
+    help: 'the visibility timeout',
+    example: '30s',
+  },
+  dedup_window_ms: {
+    since: 2,
+    type: 'duration',
+    default: 300_000,
+    min: 0,
+    max: U32_MAX,
+    help: 'how long deduplication IDs are remembered',
+    example: '5m',
+  },
+  paused: { since: 2, type: 'flag', default: false, help: 'whether deliveries are stopped' },
+  keep_ms: {
+    since: 3,
+    type: 'duration',
+    default: 0,
+    min: 0,
+    max: Number.MAX_SAFE_INTEGER,
+    off: { value: 0, meaning: 'not retained' },
+    help: 'the retention period for job results and events',
+    example: '1h',
+  },
+  rate: {
+    since: 3,
+    type: 'count',
+    default: 0,
+    min: 0,
+    max: 100_000,
+    off: { value: 0, meaning: 'no limit' },
+    help: 'the rate limit in deliveries per second',
+    example: '10',
+  },
+} as const satisfies Record<string, QueueSettingDeclaration>;
+
+export type QueueSettingName = keyof typeof QUEUE_SETTINGS;
+export type QueueSettingValues = {
+  readonly [N in QueueSettingName]: (typeof QUEUE_SETTINGS)[N]['type'] extends 'flag' ? boolean : number;
+};
+export type QueueSettingsChange = Partial<QueueSettingValues>;
+
+export const SETTING_ENTRIES = Object.entries(QUEUE_SETTINGS) as readonly (readonly [
+  QueueSettingName,
+  QueueSettingDeclaration,
+])[];
+
+export function mapSettings<T>(
+  map: (setting: QueueSettingDeclaration, name: QueueSettingName) => T,
+): Record<QueueSettingName, T> {
+  const entries = SETTING_ENTRIES.map(([name, setting]) => [name, map(setting, name)]);
+  return Object.fromEntries(entries);
+}
+
+export const QUEUE_DEFAULTS = mapSettings((setting) => setting.default) as QueueSettingValues;
+
+/** True if `value`, as a shard stores it, disables the setting. */
+export function isSettingDisabled({ off }: QueueSettingDeclaration, value: QueueSettingValue): boolean {
+  return off !== undefined && (off.value === 0 ? value === 0 : Number(value) >= off.value);
+}
+
+/** The name of a setting in the CLI, such as `dedup-window` for `dedup_window_ms`. */
+export function cliNameOf(name: string): string {
+  return name.replace(/_ms$/, '').replaceAll('_', '-');
+}
+
+export function formatSetting({ type }: QueueSettingDeclaration, value: QueueSettingValue): string {
+  return type === 'duration' ? formatExactMs(Number(value)) : String(value);
+}
+
+/** The maximum length of a list of settings. It is fixed, so that all releases accept the same lists. */
+const SETTINGS_MAX = 64;
+
+/** `[[name, value]...]` in a response or a stored row, where a later release can add names. */
+export const NAMED_SETTINGS = list(tuple(text(64), either(u53, flag)), SETTINGS_MAX);
+
+/** `[[name, value]...]` in a request: only declared settings, each with its type and bounds. */
+export const SETTING_CHANGES = list(
+  anyOf(
+    SETTING_ENTRIES.map(([name, setting]) =>
+      tuple(oneOf(name), setting.type === 'flag' ? flag : ranged(name, u53, setting.min, setting.max)),
+    ),
+  ),
+  SETTINGS_MAX,
+);
+
+function anyOf<T>(items: readonly Field<T>[]): Field<T> {
+  return { ...named('[name, value]', items.reduce(either)), shape: { kind: 'either', items } };
+}
+
+/** The settings that `queue.set`, `queue.list`, `queue.find` and stored rows identify by position. Never add one. */
+export const POSITIONAL_NAMES = ['concurrency', 'max_deliver', 'visibility_ms', 'dedup_window_ms', 'paused'] as const;
+export const POSITIONAL_SETTINGS = tuple(u32, u32, u32, u32, flag);
+type PositionalSettings = readonly [number | null, number | null, number | null, number | null, boolean | null];
+
+/** Lists settings in the order of `POSITIONAL_NAMES`, with null for an absent setting. */
+export function toPositional(settings: QueueSettingsChange): PositionalSettings {
+  return POSITIONAL_NAMES.map((name) => settings[name] ?? null) as unknown as PositionalSettings;
+}
+
+/** Converts positional settings to an object, omitting those that are null. */
+export function fromPositional(values: PositionalSettings): QueueSettingsChange {
+  return Object.fromEntries(POSITIONAL_NAMES.flatMap((name, i) => (values[i] === null ? [] : [[name, values[i]]])));
+}

@@ -1,0 +1,39 @@
+/**
+ * Scoped listings. A listing needs the permission `read all`. For any other user, the node substitutes its scoped
+ * variant, which carries the user's permission patterns. The patterns are part of the argument so that every replica
+ * computes the same response to a fenced listing, whatever it knows about users.
+ */
+import { list, text, tuple } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { patternReadAccess, type ResourceKind } from '../primitives/permissions.js';
+import { type Operation, read } from './service.js';
+import { USER_SERVICE } from './users.js';
+
+const PATTERNS = list(text(LIMITS.name_length_max), USER_SERVICE.limits.rights_max.value);
+
+/** The extra declaration of a scoped listing, which is restricted to the names that a user may read. */
+export interface ListingScope {
+  /** The operation number of the unrestricted listing that the scoped listing replaces. */
+  readonly replaces: number;
+  readonly kind: ResourceKind;
+}
+
+/** Declares a variant of `listing`, the operation called `name`, that returns only the names that a user may read. */
+export function scopedListing<A, R>(
+  number: number,
+  kind: ResourceKind,
+  name: string,
+  listing: Operation<A, R, 'read'>,
+) {
+  const operation = read(number, {
+    since: 4,
+    needs: ([patterns]) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
+    argument: tuple(PATTERNS, listing.argument),
+    result: listing.result,
+    meaning: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,
+    text: ([patterns, argument], target, lane) =>
+      `${listing.explain(argument, target, lane)} within ${patterns.join(' ')}`,
+  });
+  const scoping: ListingScope = { replaces: listing.number, kind };
+  return { ...operation, scoping };
+}

@@ -1,0 +1,123 @@
+/**
+ * The types for declaring a service: its operations, limits and metrics. The operation and metric registries, request
+ * routing, the output of `log` and the tables in docs/reference.md are derived from these declarations.
+ */
+import { decode } from '../../encoding/codec.js';
+import type { Field } from '../../encoding/fields.js';
+import type { MetricDeclaration, MetricKind } from '../primitives/metric.js';
+import type { AccessRequirement, AccessRule } from '../primitives/permissions.js';
+
+/** A `command` goes through the Raft log. A `read` is served after obtaining a read index. */
+export type OperationKind = 'command' | 'read';
+
+/** What can outlast a command's permission check: its wait for an outcome, or a hold that it acquires. */
+export type LastingEffect = 'wait' | 'hold';
+
+/** The rule for valid names of one kind of resource, such as queues or keys. */
+export interface NamingRule {
+  isValid(name: string): boolean;
+  /** The rule as text, for error messages. */
+  readonly rule: string;
+}
+
+/** A file whose chunks a client claims to have sent to `nodes`. */
+export interface StagedFile {
+  readonly path: string;
+  readonly root: Buffer;
+  readonly size: number;
+  readonly nodes: readonly string[];
+}
+
+/** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
+export interface Operation<A, R, F extends OperationKind = OperationKind> {
+  readonly number: number;
+  readonly form: F;
+  /** The rule for the name in the envelope. Absent if the operation does not use that name. */
+  readonly about?: NamingRule;
+  readonly argument: Field<A>;
+  /** True if any body is accepted, because the handler never reads it. */
+  readonly ignoresArgument?: true;
+  /**
+   * The error message for a malformed argument; new operations need none. It is stored with the cached response, but
+   * replica comparison ignores it, so releases can word it differently.
+   */
+  readonly takes?: string;
+  readonly result: Field<R>;
+  /** The log entry version that introduced the operation (node/docs/design/storage.md, "Formats"). */
+  readonly since: number;
+  /** Returns the access that the caller must have. @throws if `body` is not a valid argument */
+  needs(body: Buffer, name: string): readonly AccessRequirement[];
+  /** The waits and holds (claims) that must end if the caller's permission is revoked. Default: none. */
+  readonly lasting?: readonly LastingEffect[];
+  /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
+  readonly grows: (argument: Buffer) => boolean;
+  /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */
+  staged?(argument: A): StagedFile;
+  /** The description of the operation, its argument and its result in the protocol reference. */
+  readonly meaning: string;
+  /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */
+  explain(argument: unknown, name: string, lane: number): string;
+}
+
+/** The input from which `command` and `read` build an operation. */
+export interface OperationSpec<A, R>
+  extends Pick<
+    Operation<A, R>,
+    'about' | 'argument' | 'ignoresArgument' | 'lasting' | 'staged' | 'takes' | 'result' | 'since' | 'meaning'
+  > {
+  /** Whether the operation adds data, and so needs free disk space. Default: false. */
+  readonly grows?: boolean | ((argument: Buffer) => boolean);
+  readonly needs: AccessRule<A>;
+  readonly text: (argument: A, name: string, lane: number) => string;
+}
+
+/** Declares an operation that goes through the Raft log. */
+export const command = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'command'> =>
+  createOperation(number, 'command', spec);
+
+/** Declares a read-only operation. */
+export const read = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'read'> =>
+  createOperation(number, 'read', spec);
+
+function createOperation<A, R, F extends OperationKind>(
+  number: number,
+  form: F,
+  spec: OperationSpec<A, R>,
+): Operation<A, R, F> {
+  const { text, grows = false, needs, ...rest } = spec;
+  const addsData = typeof grows === 'function' ? grows : () => grows;
+  return {
+    number,
+    form,
+    grows: addsData,
+    needs(body, name) {
+      if (typeof needs === 'function') return needs(rest.argument.check(decode(body)), name);
+      return 'fromName' in needs ? [needs.fromName(name)] : needs;
+    },
+    ...rest,
+    explain: (argument, name, lane) => text(rest.argument.check(argument), name, lane),
+  };
+}
+
+export interface LimitDeclaration {
+  readonly value: number;
+  readonly meaning: string;
+}
+
+export const limit = (value: number, meaning: string): LimitDeclaration => ({ value, meaning });
+
+/** Limits as plain numbers, which a test can lower. */
+export type LimitValues<L> = { readonly [N in keyof L]: number };
+
+export function toLimitValues<L extends Readonly<Record<string, LimitDeclaration>>>(limits: L): LimitValues<L> {
+  return Object.fromEntries(Object.entries(limits).map(([name, { value }]) => [name, value])) as LimitValues<L>;
+}
+
+export interface ServiceDeclaration {
+  /** The Raft group that serves the operations: the shard that the name hashes to, `c`, or each group for itself. */
+  readonly home: 'shard' | 'c' | 'any';
+  /** The operations by name, such as `line.take`. */
+  readonly operations: Readonly<Record<string, Operation<unknown, unknown>>>;
+  readonly limits: Readonly<Record<string, LimitDeclaration>>;
+  readonly metrics: Readonly<Record<string, MetricDeclaration<MetricKind, string>>>;
+}

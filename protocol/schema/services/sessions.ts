@@ -1,0 +1,71 @@
+/** Declares sessions: the leases that own everything a client holds. The coordination group `c` opens and ends them. */
+
+import { flag, list, named, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { identifier, ranged } from '../primitives/bounds.js';
+import { counter, limited } from '../primitives/metric.js';
+import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
+import { nodeOfCache } from './cache.js';
+import { formatExactMs } from './command-format.js';
+import { command, limit, read } from './service.js';
+
+const limits = {
+  sessions_max: limit(100_000, 'Open sessions in a cluster.'),
+  session_rows_max: limit(1000, 'Rows in one response to `session.list` or to the admin request `sessions`.'),
+};
+
+const client = text(LIMITS.name_length_max);
+const session = named('session', u53);
+
+/** The envelope name with which a cache marks its `session.open`. */
+export const CACHE_SESSION_MARKER = 'cache';
+
+export const SESSION_SERVICE = {
+  home: 'c',
+  limits,
+  metrics: {
+    sessions: limited('sessions', ['group'], 'Open sessions in the cluster.'),
+    sessions_expired_total: counter(
+      'sessions',
+      [],
+      'Sessions whose expiry this node proposed because no keepalive arrived within their TTL.',
+    ),
+  },
+  operations: {
+    'session.open': command(1, {
+      since: 1,
+      // Node caches hold each other's unflushed writes, so an ordinary client must not impersonate a node's cache.
+      needs: ([name], marker) =>
+        marker === CACHE_SESSION_MARKER && nodeOfCache(name) !== undefined ? OPERATE_ACCESS : NO_PERMISSION,
+      argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),
+      takes: 'invalid argument for session.open: expected [client name, ttl_ms]',
+      result: session,
+      meaning:
+        'Opens a session: the lease under which a client sends commands and holds locks and messages. Argument: `[client name, ttl_ms]`. Result: the session ID. The name must not be empty or contain control characters. Set `session` and `lane` to 0 in the envelope. The cache of a node identifies itself by setting `name` in the envelope to `cache`.',
+      text: ([name, ttl_ms]) => `open session ${name} ${formatExactMs(ttl_ms)}`,
+    }),
+    'session.close': command(2, {
+      since: 1,
+      needs: ([session]) => [{ session }],
+      argument: tuple(identifier('session', u53)),
+      takes: 'invalid argument for session.close: expected [session]',
+      result: flag,
+      meaning:
+        "Ends a session, which need not be the sender's own. Argument: `[session ID]`. Result: false if the session had already ended.",
+      text: ([id]) => `close session ${id}`,
+    }),
+    'session.list': read(5, {
+      since: 1,
+      needs: READ_ALL_ACCESS,
+      argument: tuple(),
+      takes: 'invalid argument for session.list: expected []',
+      result: list(
+        tuple(session, named('client', client), named('ttl_ms', u53), named('opened', u53)),
+        limits.session_rows_max.value,
+      ),
+      meaning:
+        'Lists the open sessions in ID order. Argument: `[]`. Result: one row `[session ID, client name, ttl_ms, opened]` per session. `opened` is the index of the log entry that opened the session.',
+      text: () => 'session.list',
+    }),
+  },
+} as const;

@@ -1,0 +1,135 @@
+/** Declares users and their permissions. A user authenticates with a secret, of which only the SHA-256 is stored. */
+
+import { bytes, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, opaque, ranged } from '../primitives/bounds.js';
+import { limited } from '../primitives/metric.js';
+import {
+  formatPermissions,
+  OPERATE_ACCESS,
+  PERMISSION_LEVELS,
+  type Permission,
+  RESOURCE_KINDS,
+} from '../primitives/permissions.js';
+import { formatMsFlag } from './command-format.js';
+import { command, limit, read } from './service.js';
+
+const limits = {
+  users_max: limit(10_000, 'Users in a cluster.'),
+  rights_max: limit(64, 'Permissions of one user.'),
+  secrets_max: limit(2, 'Secrets of one user. Two secrets allow rotation without downtime.'),
+  user_rows_max: limit(1000, 'Rows in one response to `user.list` or `user.page`.'),
+  user_ttl_ms_max: limit(2 ** 52, 'Longest `ttl_ms` of a user. Leaves room to add the cluster time.'),
+};
+
+export const SECRET_HASH_BYTES = 32;
+
+export const AUTHORITY_ID_BYTES = 16;
+
+const name = text(LIMITS.name_length_max);
+const permission = tuple(
+  named('level', oneOf(...PERMISSION_LEVELS)),
+  named('kind', oneOf(...RESOURCE_KINDS, 'all', '')),
+  named('names', text(LIMITS.name_length_max)),
+);
+
+export const PERMISSION_LIST = list(permission, limits.rights_max.value);
+
+const pageSize = clamped('most', u32, limits.user_rows_max.value);
+const USER_ROWS = list(
+  tuple(named('name', name), named('rights', PERMISSION_LIST), named('secrets', u32), named('ms left, or 0', u53)),
+  limits.user_rows_max.value,
+);
+
+/** The CA ID of each secret of a user, newest first; nil if the CA was not recorded. */
+export const SECRET_AUTHORITIES = list(orNull(bytes(AUTHORITY_ID_BYTES)), limits.secrets_max.value);
+
+export type PackedPermission = readonly [level: Permission['level'], kind: Permission['kind'], names: string];
+
+export const packPermissions = (permissions: readonly Permission[]): PackedPermission[] =>
+  permissions.map(({ level, kind, names }) => [level, kind, names]);
+export const unpackPermissions = (packed: readonly PackedPermission[]): Permission[] =>
+  packed.map(([level, kind, names]) => ({ level, kind, names }));
+
+export const USER_SERVICE = {
+  home: 'c',
+  limits,
+  metrics: {
+    users: limited('users', ['group'], 'Users of the cluster, including unexpired invitations.'),
+  },
+  operations: {
+    'user.set': command(128, {
+      since: 3,
+      needs: OPERATE_ACCESS,
+      grows: true,
+      argument: tuple(
+        name,
+        orNull(PERMISSION_LIST),
+        clamped('secrets', u32, limits.secrets_max.value),
+        orNull(opaque('hash', SECRET_HASH_BYTES)),
+        ranged('ttl_ms', u53, 0, limits.user_ttl_ms_max.value),
+      ),
+      result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
+      meaning:
+        'Creates or updates a user. Argument: `[name, permissions or nil to leave them unchanged, number of existing secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. A secret is the credential with which the user authenticates; the newest ones are kept. A `ttl_ms` above 0 removes the user after that time.',
+      text: ([user, permissions, , secret, ttl_ms]) => {
+        const permissionText = permissions === null ? '' : ` ${formatPermissions(unpackPermissions(permissions))}`;
+        return `user ${user}${permissionText}${secret === null ? '' : ' with a new secret'}${formatMsFlag('expire', ttl_ms)}`;
+      },
+    }),
+    'user.remove': command(129, {
+      since: 3,
+      needs: OPERATE_ACCESS,
+      argument: tuple(name),
+      result: named('name or null', orNull(name)),
+      meaning:
+        'Removes a user, closes their connections and ends their sessions. Argument: `[name]`. Result: the name, or nil if the user did not exist.',
+      text: ([user]) => `user ${user} remove`,
+    }),
+    'user.list': read(130, {
+      since: 3,
+      needs: OPERATE_ACCESS,
+      argument: tuple(name, pageSize),
+      result: USER_ROWS,
+      meaning:
+        'Lists users and their permissions in name order, one page at a time. Argument: `[name after which to start, page size]`. A page is shorter if its rows do not fit one response, so continue until a page is empty.',
+      text: () => 'user.list',
+    }),
+    'user.page': read(131, {
+      since: 4,
+      needs: OPERATE_ACCESS,
+      argument: tuple(name, pageSize),
+      result: tuple(USER_ROWS, named('more', flag)),
+      meaning:
+        'Lists users and their permissions, one page at a time. Argument: `[name after which to start, page size]`. Result: `[rows as in user.list, whether more users follow]`.',
+      text: () => 'user.page',
+    }),
+    'user.secret': command(166, {
+      since: 4,
+      needs: OPERATE_ACCESS,
+      grows: true,
+      argument: tuple(
+        name,
+        opaque('hash', SECRET_HASH_BYTES),
+        opaque('authority', AUTHORITY_ID_BYTES),
+        named('replaces', flag),
+      ),
+      result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
+      meaning:
+        'Adds a secret (a login credential) to a user, and records the certificate authority (CA) that the secret identifies. Argument: `[name, SHA-256 of the new secret, CA ID, replaces]`. The user also keeps their newest previous secret. If `replaces` is true and the user has a secret for a different CA, they keep the newest such secret instead.',
+      text: ([user]) => `user ${user} with a new secret`,
+    }),
+    'user.authorities': read(167, {
+      since: 4,
+      needs: OPERATE_ACCESS,
+      argument: tuple(name, pageSize),
+      result: tuple(
+        list(tuple(named('name', name), named('authorities', SECRET_AUTHORITIES)), limits.user_rows_max.value),
+        named('more', flag),
+      ),
+      meaning:
+        "Lists the certificate authority (CA) of each user's secrets (login credentials), one page of users at a time. Argument: `[name after which to start, page size]`. Result: `[[[name, [CA ID...]]...], whether more users follow]`, with the newest secret first. The CA ID is nil for a secret that `user.set` added. The list is empty for an invitation, the temporary user with which a new node joins.",
+      text: () => 'user.authorities',
+    }),
+  },
+} as const;

@@ -1,0 +1,41 @@
+/** Maps queues and keys to shards by name alone. All clients and nodes must agree for the cluster's lifetime. */
+import { crc32 } from 'node:zlib';
+import { LIMITS } from '../limits.js';
+
+/** The default number of shards. The number is fixed when the cluster is bootstrapped. */
+export const SHARDS_DEFAULT = 32;
+
+/**
+ * The part of a name that is hashed: the text between the first `{` and the next `}`, or the whole name if that is
+ * absent or empty. So `jobs{a}` and `done{a}` share a shard, as with the hash tags of Redis Cluster.
+ */
+export function hashedPart(name: string): string {
+  const open = name.indexOf('{');
+  const close = name.indexOf('}', open);
+  return open >= 0 && close > open + 1 ? name.slice(open + 1, close) : name;
+}
+
+/** The zlib CRC-32 of the hashed part's UTF-8. It spreads sequential names more evenly than a random hash. */
+export function hashName(name: string): number {
+  return crc32(hashedPart(name));
+}
+
+/** Returns a name's shard, 0 to `shardCount` - 1. @throws RangeError if `shardCount` is out of range */
+export function shardOf(name: string, shardCount: number): number {
+  if (!Number.isInteger(shardCount) || shardCount < 1 || shardCount > LIMITS.shards_max)
+    throw new RangeError(`${shardCount} shards`);
+  return hashName(name) % shardCount;
+}
+
+/** The most shards that one node should lead after leader balancing: 25 % above the mean, rounded up. */
+export function shardsPerLeaderMax(shardCount: number, nodeCount: number): number {
+  return Math.ceil((1.25 * shardCount) / Math.max(1, nodeCount));
+}
+
+export function shardGroupName(shard: number): string {
+  return `s${shard}`;
+}
+
+export function shardGroupNames(shardCount: number): string[] {
+  return Array.from({ length: shardCount }, (_, shard) => shardGroupName(shard));
+}

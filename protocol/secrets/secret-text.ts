@@ -1,0 +1,96 @@
+/** Decodes secrets as users store them, explains why a value is not a secret, and removes secrets from text. */
+import { ConcordError } from '../errors.js';
+import { parseSecret, parseSecretList, type Secret } from './secret.js';
+
+/** The secrets of one user. There are two while the cluster changes its CA. */
+export type Secrets = readonly [Secret, ...Secret[]];
+
+/** Far more than any list of secrets needs. The limit makes a wrong path such as /dev/zero harmless. */
+export const SECRET_BYTES_MAX = 65_536;
+
+const FORMAT_HINT = 'user@cluster/ followed by 43 characters';
+
+/** Parses UTF-8 or UTF-16 text. @throws ConcordError INVALID, which names `origin` but never quotes the value */
+export function parseSecrets(value: unknown, origin: string): Secrets {
+  const invalidSecret = (problem: string) => new ConcordError('INVALID', `${origin} ${problem}`);
+  if (typeof value !== 'string' && !ArrayBuffer.isView(value))
+    throw invalidSecret(`must be a string or a Buffer, got ${value === null ? 'null' : typeof value}`);
+  if ((typeof value === 'string' ? value.length : value.byteLength) > SECRET_BYTES_MAX)
+    throw invalidSecret(
+      `is larger than ${SECRET_BYTES_MAX / 1024} KiB, so it cannot be a secret; expected ${FORMAT_HINT}`,
+    );
+  const text = decodeAsciiText(value).trim();
+  const secrets = parseSecretList(text);
+  if (secrets === undefined) throw invalidSecret(describeInvalidSecret(text));
+  return secrets;
+}
+
+/**
+ * Decodes ASCII text that was saved as UTF-8 or as UTF-16 of either byte order, with or without a byte order mark.
+ * Dropping the zero bytes also handles a file to which a shell has appended a line in another encoding, and UTF-16
+ * that an application has already read as UTF-8.
+ */
+export function decodeAsciiText(value: string | ArrayBufferView): string {
+  const text =
+    typeof value === 'string' ? value : Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
+  // UTF-8 decoding turns the byte order mark of UTF-16 into two replacement characters.
+  return text.includes('\0') ? text.replace(/\uFFFD{2}|\0/g, '') : text.replace(/^\uFFFD{2}$/, '');
+}
+
+function describeInvalidSecret(text: string): string {
+  if (text === '') return `is empty; expected a secret: ${FORMAT_HINT}`;
+  if (/^\\?["'`‘’“”]|["'`‘’“”]$/.test(text)) return 'holds a value in quotes; remove the quotes';
+  if (text.includes('-----BEGIN '))
+    return `holds a PEM certificate or key instead of a secret; expected ${FORMAT_HINT}`;
+  if (/^(?:export\s+)?\w+\s*=\s*\S+@/.test(text))
+    return 'holds an assignment (NAME=value) instead of only a secret; keep only the part after "="';
+  if (/^[^\s/]+:\d+\/[^\s/]+@/.test(text))
+    return 'holds an invitation for `concord-node setup` instead of a secret; create a secret with `concord user`';
+  const tokens = text.split(/\s+/);
+  const validCount = tokens.filter((token) => parseSecret(token) !== undefined).length;
+  if (validCount === tokens.length) return 'holds secrets of different users or clusters; keep only those of one user';
+  if (validCount > 0) return `holds other text besides a secret; keep only the secret: ${FORMAT_HINT}`;
+  const key = /^[\w.-]+@[\w.-]+\/([\w-]*)$/.exec(text)?.[1];
+  if (key !== undefined && key.length !== 43)
+    return `holds an invalid secret: it has ${key.length} characters after the slash instead of 43; copy the secret again`;
+  return `holds no secret; expected ${FORMAT_HINT}`;
+}
+
+/** Replaces the part of a secret after the slash. It has no punctuation, so a redacted command still parses. */
+const REDACTED = 'REDACTED';
+
+const SECRET_KEY_PATTERN = /(?<=[\w.-])(@[\w.-]{1,253}\/)([\w-]{12,})/g;
+
+/**
+ * Redacts every secret and invitation in `text`, and keeps the names of the user and the cluster. A truncated secret is
+ * redacted too, because its first 22 characters are all that is confidential. Mixed case distinguishes one from a path
+ * such as `deploy@host/release-notes`.
+ */
+export function redactSecrets(text: string): string {
+  if (!text.includes('@')) return text;
+  return text.replace(SECRET_KEY_PATTERN, (match, cluster: string, key: string) =>
+    key.length >= 43 || (/.[A-Z]/.test(key) && /[a-z]/.test(key)) ? `${cluster}${REDACTED}` : match,
+  );
+}
+
+/** Copies arrays and plain objects with the secrets in their strings and bytes redacted. */
+export function redactSecretsDeep<T>(value: T): T {
+  if (typeof value === 'string') return redactSecrets(value) as T;
+  if (Array.isArray(value)) return value.map(redactSecretsDeep) as T;
+  if (Buffer.isBuffer(value)) return redactBytes(value) as T;
+  if (typeof value !== 'object' || value === null || Object.getPrototypeOf(value) !== Object.prototype) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, child]) => [key, redactSecretsDeep(child)])) as T;
+}
+
+function redactBytes(bytes: Buffer): Buffer {
+  return bytes.includes('@') ? Buffer.from(redactSecrets(bytes.toString('latin1')), 'latin1') : bytes;
+}
+
+/** Like `redactSecrets`, for JSON text, in which bytes have the form `{"$bytes":"<base64>"}`. */
+export function redactSecretsInJson(json: string): string {
+  return redactSecrets(json).replace(/("\$bytes":")([^"]*)/g, (_, prefix: string, base64: string) => {
+    const bytes = Buffer.from(base64, 'base64');
+    const redacted = redactBytes(bytes);
+    return prefix + (redacted.equals(bytes) ? base64 : redacted.toString('base64'));
+  });
+}

@@ -1,0 +1,42 @@
+/** An accepted connection. The server counts it immediately, but gets its data only after the TLS handshake. */
+import type net from 'node:net';
+import type tls from 'node:tls';
+import type { SocketHandlers } from '../platform/env.js';
+import { forwardSocketEvents, wrapSocket } from '../platform/real-env.js';
+import { DeferredSocket } from './deferred-socket.js';
+
+export class AcceptedSocket extends DeferredSocket {
+  /** True if the other end presented a node certificate of this cluster. Set before the first event. */
+  certified = false;
+  waits = false;
+  readonly #tcpSocket: net.Socket;
+  #handlers: SocketHandlers | null = null;
+  #isSecured = false;
+
+  constructor(tcpSocket: net.Socket, remote: string) {
+    super(remote, () => tcpSocket.destroy());
+    this.#tcpSocket = tcpSocket;
+    let failure: Error | null = null;
+    tcpSocket.on('error', (error) => {
+      failure = error;
+    });
+    tcpSocket.once('close', () => {
+      if (!this.#isSecured) this.#handlers?.close(failure);
+    });
+  }
+
+  /** Must be called before any data can arrive. */
+  setHandlers(handlers: SocketHandlers): void {
+    this.#handlers = handlers;
+  }
+
+  onHandshakeComplete(socket: tls.TLSSocket, certified: boolean): void {
+    const handlers = this.#handlers;
+    if (handlers === null || this.#tcpSocket.destroyed) return;
+    this.certified = certified;
+    this.#isSecured = true;
+    forwardSocketEvents(socket, handlers);
+    socket.on('data', (chunk) => handlers.data(chunk));
+    this.attach(wrapSocket(socket, this.remote));
+  }
+}

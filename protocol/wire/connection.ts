@@ -1,0 +1,479 @@
+/**
+ * One framed connection over a socket, for either end. It performs the hello handshake, validates each message and its
+ * sender's role, responds to pings, coalesces outgoing messages into one write, and closes exactly once. Any input
+ * results in either a valid message or a closed connection.
+ */
+import { decode } from '../encoding/codec.js';
+import { clipText } from '../encoding/fields.js';
+import { ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
+import { LIMITS } from '../limits.js';
+import { startDeadline } from '../platform/deadline.js';
+import type { Env, Scheduler, Socket, SocketHandlers, Timer } from '../platform/env.js';
+import { classifySocketError, type FailureCause } from './failure-cause.js';
+import { FrameDecoder, FrameWriter } from './frame.js';
+import { errorFromRefused, isAllowedAfterHello, parseHello, parseWelcome } from './handshake.js';
+import { addMessage, decodeInPlace, decodeMessage } from './message-codec.js';
+import type { Message, MessageName, MessageOf, SenderRole } from './messages.js';
+
+/**
+ * A ping can wait behind a large frame on a slow link, or behind requests that this side has stopped reading. In both
+ * cases this side sends an unsolicited *progress pong* at this interval, so that the link does not look dead.
+ */
+const PROGRESS_PONG_INTERVAL_MS = 500;
+/** The correlation ID of an unsolicited progress pong. No ping uses it. */
+const PROGRESS_PONG_ID = 0xffff_ffff;
+/** How long a connection counts as slow after a progress pong. */
+const SLOW_PERIOD_MS = 5000;
+
+export interface CloseReason {
+  /** `us`: this side closed. `them`: the other side refused. `network`: the other side is gone or unreachable. */
+  readonly by: 'us' | 'them' | 'network';
+  /** The error with which one side rejected the other, or null if the connection simply ended. */
+  readonly error: ConcordError | null;
+  /** A one-line, human-readable description. */
+  readonly message: string;
+  /** True if no process listens at the address (ECONNREFUSED). */
+  readonly isPortClosed?: true;
+}
+
+/** The callbacks of a connection's owner. `G` is the other side's first message: hello or welcome. */
+export interface ConnectionHandlers<G extends Message = Message> {
+  onReady(connection: Connection, greeting: G): void;
+  /** Receives messages and pongs, not pings. Buffers stay valid, but see `decodeMessage` before retaining them. */
+  onMessage(connection: Connection, message: Message): void;
+  /** Called exactly once, as the last callback, even if the handshake never completed. */
+  onClose(connection: Connection, reason: CloseReason): void;
+  /** All flushed data has been passed to the operating system, either immediately or after buffering. */
+  onDrain?(connection: Connection): void;
+  /** Output is waiting for `flush`. Without this handler, the connection flushes itself via `Scheduler.defer`. */
+  onDirty?(connection: Connection): void;
+}
+
+/** Traffic counters. Frames count only when complete; bytes count as they are received or sent. */
+export interface TrafficCounters {
+  receivedBytes: number;
+  receivedFrames: number;
+  sentBytes: number;
+  sentFrames: number;
+}
+
+export function createTrafficCounters(): TrafficCounters {
+  return { receivedBytes: 0, receivedFrames: 0, sentBytes: 0, sentFrames: 0 };
+}
+
+/** Accepts or rejects a valid hello. Returns null if it has handed off the socket or will respond later. */
+export interface HelloAuthorizer {
+  authorize(hello: MessageOf<'hello'>, connection: Connection): MessageOf<'welcome'> | ConcordError | null;
+}
+
+export class Connection {
+  readonly #scheduler: Scheduler;
+  readonly #owner: Omit<ConnectionHandlers, 'onReady'>;
+  readonly #decoder = new FrameDecoder(LIMITS.hello_bytes_max);
+  readonly #writer = new FrameWriter();
+  #socket: Socket | null = null;
+  #state: 'connecting' | 'greeting' | 'open' | 'closing' | 'closed' = 'connecting';
+  /** Handles the other side's first message, which is decoded but not yet validated. */
+  #onFirstMessage: (firstMessage: unknown) => void = () => {};
+  /** The other side's role, which determines the messages that it may send. */
+  #remoteRole: SenderRole = 'both';
+  /** Caches the last permitted message kind, because the next message usually has the same kind. */
+  #lastAllowedKind: MessageName | undefined;
+  /** The handshake timeout, and later the linger timeout while the connection closes. */
+  #timer: Timer | null = null;
+  #closeReason: CloseReason | null = null;
+  #successor: SocketHandlers | null = null;
+  #isDirty = false;
+  #flushCount = 0;
+  #writeCount = 0;
+  #traffic = createTrafficCounters();
+  #sendHelloResponse: (response: MessageOf<'welcome'> | ConcordError) => void = () => {};
+  readonly #bodyHandler = (body: Buffer) => this.#onFrameBody(body);
+  readonly #inPlaceReader = (chunk: Buffer, start: number, end: number) => this.#tryReadInPlace(chunk, start, end);
+  /** Reading stops if the owner has paused it, or if the other side does not read its responses (congestion). */
+  #isPaused = false;
+  #isCongested = false;
+  #isReading = true;
+  #failureCause: FailureCause | undefined;
+  /** The sent-frame count when a partial frame last arrived, and the monotonic ms since which it is unchanged. */
+  #sentFramesSeen = -1;
+  #quietSince = 0;
+  #slowUntil = Number.NEGATIVE_INFINITY;
+  /** Runs while the owner has paused reading. */
+  #progressPongTimer: Timer | null = null;
+
+  private constructor(scheduler: Scheduler, owner: Omit<ConnectionHandlers, 'onReady'>) {
+    this.#scheduler = scheduler;
+    this.#owner = owner;
+  }
+
+  /** Connects to `address` and sends `hello`, whose role determines which messages the other side may send. */
+  static dial(
+    env: Env,
+    address: string,
+    hello: MessageOf<'hello'>,
+    handlers: ConnectionHandlers<MessageOf<'welcome'>>,
+  ): Connection {
+    const connection = new Connection(env.scheduler, handlers);
+    connection.#startDialTimeout(false);
+    connection.#onFirstMessage = (firstMessage) => {
+      const response = parseWelcome(firstMessage);
+      if (response instanceof ConcordError) connection.refuse(response.code, response.message);
+      else if (response.kind === 'refused') connection.#onRefused(response);
+      else {
+        connection.#completeHandshake(hello.role === 'client' ? 'node' : 'peer');
+        handlers.onReady(connection, response);
+      }
+    };
+    const onOpen = (secret?: Buffer) => {
+      connection.#state = 'greeting';
+      connection.#enqueue(secret === undefined ? hello : { ...hello, auth: secret });
+    };
+    connection.#socket = env.network.connect(address, {
+      ...connection.#createSocketHandlers(onOpen),
+      resolving: (isResolving) => connection.#startDialTimeout(isResolving),
+    });
+    return connection;
+  }
+
+  /** Wraps an accepted socket, and returns the handlers that the network must call. */
+  static accept(
+    socket: Socket,
+    scheduler: Scheduler,
+    authorizer: HelloAuthorizer,
+    handlers: ConnectionHandlers<MessageOf<'hello'>>,
+  ): SocketHandlers {
+    const connection = new Connection(scheduler, handlers);
+    const timeoutMessage = `no hello message received within ${LIMITS.hello_ms_max} ms`;
+    connection.#timer = startDeadline(scheduler, LIMITS.hello_ms_max, () =>
+      connection.refuse('HELLO_EXPECTED', timeoutMessage),
+    );
+    connection.#onFirstMessage = (firstMessage) => {
+      const hello = parseHello(firstMessage);
+      connection.#sendHelloResponse = (response) => {
+        if (hello instanceof ConcordError || response instanceof ConcordError) {
+          const { code, message, details } = response as ConcordError;
+          connection.refuse(code, message, details);
+          return;
+        }
+        connection.#enqueue(response);
+        connection.#completeHandshake(hello.role === 'client' ? 'client' : 'peer');
+        handlers.onReady(connection, hello);
+      };
+      const response = hello instanceof ConcordError ? hello : authorizer.authorize(hello, connection);
+      if (response !== null) connection.respondToHello(response);
+    };
+    connection.#socket = socket;
+    connection.#state = 'greeting';
+    return connection.#createSocketHandlers(() => {});
+  }
+
+  /** The "host:port" of the other end. */
+  get remote(): string {
+    return this.#socket?.remote ?? '';
+  }
+
+  get isConnecting(): boolean {
+    return this.#state === 'connecting';
+  }
+
+  /** Why an outgoing connection could not be made. Undefined if it was made, or if a side rejected or closed it. */
+  get failureCause(): FailureCause | undefined {
+    return this.#failureCause;
+  }
+
+  /** True if either side recently sent a progress pong: data moves slowly, so expect longer idle periods. */
+  get isSlow(): boolean {
+    return this.#scheduler.now() < this.#slowUntil;
+  }
+
+  /** True from the end of the handshake until the connection starts to close. */
+  get isOpen(): boolean {
+    return this.#state === 'open';
+  }
+
+  get isHandshaking(): boolean {
+    return this.#state === 'greeting';
+  }
+
+  /** Bytes that were queued for sending and have not yet been passed to the operating system. */
+  get pendingBytes(): number {
+    return this.#writer.bytes + (this.#socket?.buffered() ?? 0);
+  }
+
+  /** The number of writes to the socket. Messages queued since the last write have not left this process. */
+  get writeCount(): number {
+    return this.#writeCount;
+  }
+
+  get receivedBytes(): number {
+    return this.#traffic.receivedBytes;
+  }
+
+  /** Adds this connection's past and future traffic to `traffic`, which other connections can share. */
+  shareCounters(traffic: TrafficCounters): void {
+    const { receivedBytes, receivedFrames, sentBytes, sentFrames } = this.#traffic;
+    this.#traffic = traffic;
+    traffic.receivedBytes += receivedBytes;
+    traffic.receivedFrames += receivedFrames;
+    traffic.sentBytes += sentBytes;
+    traffic.sentFrames += sentFrames;
+  }
+
+  /**
+   * Queues a message for the next flush. Returns false and sends nothing if the connection is not open.
+   * @throws ConcordError FRAME_TOO_BIG, or INVALID if an untyped field cannot be encoded; nothing is sent
+   */
+  send(message: Message): boolean {
+    if (this.#state !== 'open') return false;
+    this.#enqueue(message);
+    return true;
+  }
+
+  flush(): void {
+    this.#isDirty = false;
+    this.#flushCount++;
+    const { bytes } = this.#writer;
+    const parts = this.#writer.takeParts();
+    const socket = this.#socket;
+    if (bytes === 0 || socket === null || this.#state === 'closed' || socket.ended?.()) return;
+    this.#writeCount++;
+    this.#traffic.sentBytes += bytes;
+    let isDrained = true;
+    for (const part of parts) if (!socket.write(part)) isDrained = false;
+    const bufferedBytes = socket.buffered();
+    if (bufferedBytes === 0) this.#writer.reuse();
+    if (bufferedBytes > LIMITS.outgoing_bytes_max) this.#disconnectSlowReader();
+    // Only client requests are throttled: if both ends stopped reading until the other read, they would deadlock.
+    else if (bufferedBytes > LIMITS.outgoing_bytes_pause && this.#remoteRole === 'client') this.#isCongested = true;
+    this.#updateReading();
+    // If the socket buffered any data, its drain event notifies the owner instead.
+    if (isDrained && this.#state === 'open') this.#owner.onDrain?.(this);
+  }
+
+  /** Sends the deferred response to a hello. The other side must send nothing more until it gets the welcome. */
+  respondToHello(response: MessageOf<'welcome'> | ConcordError): void {
+    if (this.#state === 'greeting') this.#sendHelloResponse(response);
+  }
+
+  /** Stops reading until `resume`, which applies backpressure. Messages already read are still delivered. */
+  pause(): void {
+    this.#isPaused = true;
+    this.#sendPongsWhilePaused();
+    this.#updateReading();
+  }
+
+  resume(): void {
+    this.#isPaused = false;
+    this.#updateReading();
+  }
+
+  /** Sends a `refused` message with the reason, then closes the connection. */
+  refuse(code: ErrorCode, message?: string, details: ErrorDetails = {}): void {
+    if (this.#state === 'closing' || this.#state === 'closed') return;
+    const error = new ConcordError(code, message, { details });
+    this.#enqueue({ kind: 'refused', code, message: clipText(error.message, LIMITS.message_length_max), details });
+    this.#close({ by: 'us', error, message: `refused: ${error.message}` });
+  }
+
+  /** Sends the queued messages, then closes the connection. */
+  end(): void {
+    this.#close({ by: 'us', error: null, message: 'closed by this side' });
+  }
+
+  /** Sends all further socket events to `successor` instead of the owner. Data after the current frame is lost. */
+  handOffSocket(successor: SocketHandlers): Socket {
+    const socket = this.#socket;
+    if (socket === null || this.#state === 'closed') throw new Error('there is no open socket to hand over');
+    this.#state = 'closed';
+    this.#timer?.cancel();
+    this.#successor = successor;
+    return socket;
+  }
+
+  /** Closes the connection immediately, discarding queued messages. */
+  destroy(error: ConcordError | null = null): void {
+    if (this.#state === 'closed') return;
+    this.#closeReason ??= { by: 'us', error, message: error?.message ?? 'closed by this side' };
+    this.#state = 'closed';
+    this.#timer?.cancel();
+    this.#socket?.destroy();
+  }
+
+  /** The DNS lookup and the rest of the handshake have separate timeouts, so slow DNS only causes a delay. */
+  #startDialTimeout(isResolving: boolean): void {
+    if (this.#state !== 'connecting') return;
+    const timeout_ms = isResolving ? LIMITS.lookup_ms_max : LIMITS.hello_ms_max;
+    this.#timer?.cancel();
+    this.#timer = startDeadline(this.#scheduler, timeout_ms, () => {
+      this.#failureCause = isResolving ? 'dns' : 'timeout';
+      this.destroy(
+        new ConcordError('UNREACHABLE', `no ${isResolving ? 'DNS answer' : 'welcome'} within ${timeout_ms} ms`),
+      );
+    });
+  }
+
+  #createSocketHandlers(open: SocketHandlers['open']): SocketHandlers {
+    return {
+      open,
+      data: (chunk) => (this.#successor === null ? this.#onData(chunk) : this.#successor.data(chunk)),
+      drain: () => {
+        this.#successor?.drain();
+        this.#isCongested = false;
+        this.#updateReading();
+        if (this.#state === 'open') this.#owner.onDrain?.(this);
+      },
+      close: (error) => {
+        if (this.#successor !== null) {
+          this.#successor.close(error);
+          return;
+        }
+        if (this.#state === 'connecting' && error !== null) this.#failureCause = classifySocketError(error);
+        this.#state = 'closed';
+        this.#timer?.cancel();
+        this.#progressPongTimer?.cancel();
+        const message = error?.message ?? 'closed by the other side';
+        const reason = { by: 'network', error: null, message } as const;
+        const isPortClosed = (error as NodeJS.ErrnoException | undefined)?.code === 'ECONNREFUSED';
+        this.#owner.onClose(this, this.#closeReason ?? (isPortClosed ? { ...reason, isPortClosed } : reason));
+      },
+    };
+  }
+
+  #onData(chunk: Buffer): void {
+    this.#traffic.receivedBytes += chunk.length;
+    if (this.#state === 'closing' || this.#state === 'closed') return;
+    const frameError = this.#decoder.push(chunk, this.#bodyHandler, this.#inPlaceReader);
+    // An oversized first frame most likely means that the sender uses another protocol.
+    if (frameError !== null)
+      this.refuse(this.#state === 'greeting' ? 'BAD_FRAME' : frameError.code, frameError.message);
+    else if (this.#decoder.isMidFrame && this.#state === 'open') this.#acknowledgeProgress();
+  }
+
+  #acknowledgeProgress(): void {
+    const now = this.#scheduler.now();
+    const isQuiet = this.#sentFramesSeen === this.#traffic.sentFrames;
+    if (isQuiet && now - this.#quietSince < PROGRESS_PONG_INTERVAL_MS) return;
+    if (isQuiet) this.#sendProgressPong();
+    this.#sentFramesSeen = this.#traffic.sentFrames;
+    this.#quietSince = now;
+  }
+
+  #sendProgressPong(): void {
+    this.#slowUntil = this.#scheduler.now() + SLOW_PERIOD_MS;
+    this.#enqueue({ kind: 'pong', correlation: PROGRESS_PONG_ID });
+  }
+
+  #sendPongsWhilePaused(): void {
+    this.#progressPongTimer ??= this.#scheduler.after(PROGRESS_PONG_INTERVAL_MS, () => {
+      this.#progressPongTimer = null;
+      if (!this.#isPaused || this.#state !== 'open') return;
+      if (this.pendingBytes === 0) this.#sendProgressPong();
+      this.#sendPongsWhilePaused();
+    });
+  }
+
+  #tryReadInPlace(chunk: Buffer, start: number, end: number): boolean {
+    const message = this.#state === 'open' ? decodeInPlace(chunk, start, end) : undefined;
+    if (message === undefined) return false;
+    this.#traffic.receivedFrames++;
+    this.#dispatch(message);
+    return true;
+  }
+
+  #onFrameBody(body: Buffer): void {
+    this.#traffic.receivedFrames++;
+    if (this.#state === 'closing' || this.#state === 'closed') return;
+    const message = this.#state === 'greeting' ? tryDecode(decode, body) : tryDecode(decodeMessage, body);
+    // Exceptions from the calls below are not caught, because they come from the owner's handlers.
+    if (message instanceof ConcordError) this.refuse('BAD_MESSAGE', message.message);
+    else if (this.#state === 'greeting') this.#onFirstMessage(message);
+    else this.#dispatch(message as Message);
+  }
+
+  #dispatch(message: Message): void {
+    if (message.kind === 'ping') this.#enqueue({ kind: 'pong', correlation: message.correlation });
+    else if (message.kind === 'pong' && message.correlation === PROGRESS_PONG_ID)
+      this.#slowUntil = this.#scheduler.now() + SLOW_PERIOD_MS;
+    else if (message.kind === 'refused') this.#onRefused(message);
+    else if (message.kind !== this.#lastAllowedKind && !isAllowedAfterHello(message.kind, this.#remoteRole))
+      this.refuse('NOT_ALLOWED', `message ${message.kind} is not allowed on this connection`);
+    else {
+      this.#lastAllowedKind = message.kind;
+      this.#owner.onMessage(this, message);
+    }
+  }
+
+  #completeHandshake(remoteRole: SenderRole): void {
+    this.#state = 'open';
+    this.#remoteRole = remoteRole;
+    this.#decoder.limit = LIMITS.frame_bytes_max;
+    this.#timer?.cancel();
+  }
+
+  #enqueue(message: Message): void {
+    addMessage(this.#writer, message);
+    this.#traffic.sentFrames++;
+    if (this.#writer.bytes > LIMITS.outgoing_bytes_max) this.#disconnectSlowReader();
+    if (this.#isDirty || this.#state === 'closed') return;
+    this.#isDirty = true;
+    if (this.#owner.onDirty !== undefined) {
+      this.#owner.onDirty(this);
+      return;
+    }
+    // After an explicit flush, newer messages wait for the deferred flush that they have scheduled themselves.
+    const flushCount = this.#flushCount;
+    this.#scheduler.defer(() => {
+      if (flushCount === this.#flushCount) this.flush();
+    });
+  }
+
+  #onRefused(message: MessageOf<'refused'>): void {
+    const error = errorFromRefused(message);
+    this.#close({ by: 'them', error, message: `refused by the other side: ${error.message}` });
+  }
+
+  #disconnectSlowReader(): void {
+    this.destroy(
+      new ConcordError(
+        'TOO_SLOW',
+        `the receiver reads too slowly: more than ${LIMITS.outgoing_bytes_max} bytes are waiting to be sent`,
+      ),
+    );
+  }
+
+  #close(reason: CloseReason): void {
+    if (this.#state === 'closing' || this.#state === 'closed') return;
+    this.#closeReason = reason;
+    if (this.#state === 'connecting') {
+      this.destroy();
+      return;
+    }
+    this.flush();
+    this.#state = 'closing';
+    this.#timer?.cancel();
+    this.#timer = this.#scheduler.after(LIMITS.linger_ms_max, () => this.destroy());
+    this.#updateReading();
+    this.#socket?.end();
+  }
+
+  /** A closing connection keeps reading and discards the data, because it would otherwise miss the remote close. */
+  #updateReading(): void {
+    const shouldRead = this.#state === 'closing' || !(this.#isPaused || this.#isCongested);
+    if (this.#state === 'closed' || this.#isReading === shouldRead) return;
+    this.#isReading = shouldRead;
+    if (shouldRead) this.#socket?.resume();
+    else this.#socket?.pause();
+  }
+}
+
+export const { dial, accept } = Connection;
+
+/** Returns the result of `read`, or a BAD_MESSAGE error if `read` throws. */
+function tryDecode(read: (body: Buffer) => unknown, body: Buffer): unknown {
+  try {
+    return read(body);
+  } catch (error) {
+    return new ConcordError('BAD_MESSAGE', (error as Error).message);
+  }
+}

@@ -1,0 +1,258 @@
+/** Decodes and writes frames. A frame is a big-endian u32 length, followed by a body of that many bytes. */
+
+import { copyBytes } from '../encoding/writer.js';
+import { ConcordError } from '../errors.js';
+import { LIMITS } from '../limits.js';
+
+export const FRAME_HEADER_BYTES = 4;
+
+/** The first allocation for a fragmented body, so that a length that is only declared costs little memory. */
+const INITIAL_BODY_BYTES = 65_536;
+
+/** For shorter data, a copy is faster than a separate socket write. */
+const ZERO_COPY_BYTES_MIN = 32_768;
+
+/** The minimum and maximum initial capacity of a writer's buffer for one flush. */
+const FLUSH_BYTES_MIN = 512;
+const FLUSH_BYTES_MAX = 65_536;
+
+/** Node.js allocates shorter Buffers from a shared pool, and each longer one from the system. */
+const POOLED_BYTES_MIN = 4096;
+const POOLED_BUFFERS_MAX = 8;
+
+/**
+ * Buffers of completed large flushes, for reuse by any writer. Allocating takes several times as long as the copy, and
+ * with one buffer per connection, idle connections would hold memory too.
+ */
+const bufferPool: Buffer[] = [];
+
+/** Reads a frame body in `chunk` without retaining that memory. Returns false if it needs a copy of the body. */
+export type ReadInPlace = (chunk: Buffer, start: number, end: number) => boolean;
+
+/**
+ * Extracts frames from a byte stream that is split at arbitrary points, in time linear in the number of bytes. It
+ * allocates at most 64 KiB for a body until more than that has arrived.
+ */
+export class FrameDecoder {
+  /** The maximum body size in bytes. A change, even from within `onBody`, applies from the next frame header. */
+  limit: number;
+  #headerBytes = 0;
+  #bodyLength = 0;
+  #body: Buffer | null = null;
+  #filled = 0;
+  #error: ConcordError | null = null;
+
+  constructor(limit: number) {
+    this.limit = limit;
+  }
+
+  get isMidFrame(): boolean {
+    return this.#headerBytes > 0;
+  }
+
+  /**
+   * Calls `onBody` with a copy of each body that `chunk` completes, in order. A body that lies entirely in `chunk` is
+   * offered to `readInPlace` first, because copying is much of the cost of a short message. Returns BAD_FRAME or
+   * FRAME_TOO_BIG for invalid input, and then returns that error on every later call.
+   */
+  push(chunk: Buffer, onBody: (body: Buffer) => void, readInPlace?: ReadInPlace): ConcordError | null {
+    let offset = 0;
+    while (this.#error === null && offset < chunk.length) {
+      if (this.#headerBytes < FRAME_HEADER_BYTES) {
+        offset = this.#readHeader(chunk, offset);
+        continue;
+      }
+      const missing = this.#bodyLength - this.#filled;
+      const available = Math.min(missing, chunk.length - offset);
+      const end = offset + available;
+      if (available < missing) {
+        this.#appendToBody(chunk, offset, end);
+      } else if (this.#body === null) {
+        this.#reset();
+        if (readInPlace === undefined || !readInPlace(chunk, offset, end)) onBody(copyBytes(chunk, offset, end));
+      } else {
+        this.#appendToBody(chunk, offset, end);
+        const body = this.#body.subarray(0, this.#filled);
+        this.#reset();
+        onBody(body);
+      }
+      offset = end;
+    }
+    return this.#error;
+  }
+
+  #readHeader(chunk: Buffer, start: number): number {
+    let offset = start;
+    if (this.#headerBytes === 0 && chunk.length - offset >= FRAME_HEADER_BYTES) {
+      this.#bodyLength = chunk.readUInt32BE(offset);
+      this.#headerBytes = FRAME_HEADER_BYTES;
+      offset += FRAME_HEADER_BYTES;
+    } else {
+      this.#bodyLength = this.#bodyLength * 256 + (chunk[offset] ?? 0);
+      this.#headerBytes++;
+      offset++;
+      if (this.#headerBytes < FRAME_HEADER_BYTES) return offset;
+    }
+    if (this.#bodyLength === 0) this.#error = new ConcordError('BAD_FRAME', 'invalid frame: its length is 0');
+    if (this.#bodyLength > this.limit)
+      this.#error = new ConcordError(
+        'FRAME_TOO_BIG',
+        `frame too large: ${this.#bodyLength} bytes, the limit is ${this.limit}`,
+      );
+    return offset;
+  }
+
+  #appendToBody(chunk: Buffer, start: number, end: number): void {
+    const filled = this.#filled + end - start;
+    if (this.#body === null || filled > this.#body.length) {
+      // After this much data, trust the declared length: growing in steps would copy a large body repeatedly.
+      const capacity = filled > INITIAL_BODY_BYTES ? this.#bodyLength : INITIAL_BODY_BYTES;
+      const larger = Buffer.allocUnsafe(Math.min(this.#bodyLength, capacity));
+      this.#body?.copy(larger, 0, 0, this.#filled);
+      this.#body = larger;
+    }
+    chunk.copy(this.#body, this.#filled, start, end);
+    this.#filled = filled;
+  }
+
+  #reset(): void {
+    this.#headerBytes = 0;
+    this.#bodyLength = 0;
+    this.#body = null;
+    this.#filled = 0;
+  }
+}
+
+/** Coalesces frames into one buffer for a single write. Large payloads are not copied, but become separate parts. */
+export class FrameWriter {
+  /** The finished parts that precede the current buffer. */
+  #parts: Buffer[] = [];
+  #partBytes = 0;
+  #buffer: Buffer | null = null;
+  #used = 0;
+  #initialCapacity = FLUSH_BYTES_MIN;
+  /** The buffer of the last flush, if it was small, and the view of it that was returned. */
+  #smallBuffer: Buffer | null = null;
+  #smallView: Buffer | null = null;
+  /** The buffer of the last flush, if it qualifies for the buffer pool. */
+  #poolCandidate: Buffer | null = null;
+
+  /** The number of bytes added since the last `take`. */
+  get bytes(): number {
+    return this.#partBytes + this.#used;
+  }
+
+  /** Adds a frame with a copy of `body`. @throws ConcordError FRAME_TOO_BIG, and nothing is added */
+  add(body: Buffer): void {
+    checkLength(body.length);
+    const buffer = this.begin(body.length);
+    this.end(this.position + body.copy(buffer, this.position));
+  }
+
+  /** Begins a frame. The caller writes up to `bytes_max` into the result at `position`, then calls `end`. */
+  begin(bytes_max: number): Buffer {
+    return this.#reserve(FRAME_HEADER_BYTES + bytes_max);
+  }
+
+  /** The offset at which the next frame's body starts. */
+  get position(): number {
+    return this.#used + FRAME_HEADER_BYTES;
+  }
+
+  /** Adds the begun frame, whose body ends at `end`. @throws ConcordError FRAME_TOO_BIG, and nothing is added */
+  end(end: number): void {
+    const length = end - this.position;
+    checkLength(length);
+    this.#buffer?.writeUInt32BE(length, this.#used);
+    this.#used = end;
+  }
+
+  /** Like `add`, for a body in three parts. A long `middle` is not copied, so the caller must not modify it. */
+  addZeroCopy(before: Buffer, middle: Buffer, after: Buffer): void {
+    const length = before.length + middle.length + after.length;
+    checkLength(length);
+    if (middle.length < ZERO_COPY_BYTES_MIN) {
+      const target = this.begin(length);
+      let end = this.position;
+      for (const part of [before, middle, after]) end += part.copy(target, end);
+      this.end(end);
+      return;
+    }
+    const target = this.#reserve(FRAME_HEADER_BYTES + before.length);
+    const end = this.position + before.copy(target, this.position);
+    target.writeUInt32BE(length, this.#used);
+    this.#parts.push(target.subarray(0, end), middle);
+    this.#partBytes += end + middle.length;
+    this.#buffer = null;
+    this.#used = 0;
+    if (after.length > 0) this.#used = after.copy(this.#reserve(after.length));
+  }
+
+  /** Removes and returns the pending bytes as a list of buffers, which stay unchanged until `reuse`. */
+  takeParts(): Buffer[] {
+    const parts = this.#parts;
+    const rest = this.#takeBuffer();
+    // There is usually one buffer, and pushing it onto an empty array would allocate space for many.
+    if (parts.length === 0) return rest === null ? [] : [rest];
+    if (rest !== null) parts.push(rest);
+    this.#parts = [];
+    this.#partBytes = 0;
+    return parts;
+  }
+
+  /** Declares that the bytes taken so far have been sent, so that their memory can be overwritten. */
+  reuse(): void {
+    this.#buffer ??= this.#smallBuffer;
+    if (this.#poolCandidate === null) return;
+    if (bufferPool.push(this.#poolCandidate) > POOLED_BUFFERS_MAX) bufferPool.shift();
+    this.#poolCandidate = null;
+  }
+
+  /** Removes and returns the pending bytes as one buffer, or null if there are none. */
+  take(): Buffer | null {
+    const [first = null, ...others] = this.takeParts();
+    return first === null || others.length === 0 ? first : Buffer.concat([first, ...others]);
+  }
+
+  #takeBuffer(): Buffer | null {
+    if (this.#buffer === null || this.#used === 0) return null;
+    const buffer = this.#buffer;
+    // Reuse the previous view, because many responses have the same length as the previous one.
+    const previousView = buffer === this.#smallBuffer ? this.#smallView : null;
+    const view = previousView?.length === this.#used ? previousView : buffer.subarray(0, this.#used);
+    const isSmall = buffer.length === FLUSH_BYTES_MIN;
+    this.#smallBuffer = isSmall ? buffer : null;
+    this.#smallView = isSmall ? view : null;
+    this.#poolCandidate = buffer.length >= POOLED_BYTES_MIN && buffer.length <= FLUSH_BYTES_MAX ? buffer : null;
+    // The next flush is likely to be as large as this one.
+    this.#initialCapacity = Math.min(
+      Math.max(1 << (32 - Math.clz32(this.#used - 1)), FLUSH_BYTES_MIN),
+      FLUSH_BYTES_MAX,
+    );
+    this.#buffer = null;
+    this.#used = 0;
+    return view;
+  }
+
+  #reserve(bytes: number): Buffer {
+    const end = this.#used + bytes;
+    if (this.#buffer !== null && end <= this.#buffer.length) return this.#buffer;
+    const larger = allocateBuffer(Math.max(end, 2 * this.#used, this.#initialCapacity));
+    this.#buffer?.copy(larger, 0, 0, this.#used);
+    this.#buffer = larger;
+    return larger;
+  }
+}
+
+function allocateBuffer(bytes: number): Buffer {
+  // A small buffer is retained for the next flush, so it must not pin a slab of the shared Node.js pool.
+  if (bytes === FLUSH_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
+  const index = bytes < POOLED_BYTES_MIN ? -1 : bufferPool.findLastIndex(({ length }) => length >= bytes);
+  return index < 0 ? Buffer.allocUnsafe(bytes) : (bufferPool.splice(index, 1)[0] as Buffer);
+}
+
+function checkLength(length: number): void {
+  if (length <= LIMITS.frame_bytes_max) return;
+  const message = `frame too large: ${length} bytes, the limit is ${LIMITS.frame_bytes_max}`;
+  throw new ConcordError('FRAME_TOO_BIG', message);
+}

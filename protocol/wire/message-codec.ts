@@ -1,0 +1,272 @@
+/**
+ * Converts messages to frames and back. The messages that carry commands, reads, replication and file chunks are
+ * written and read field by field, which is several times faster than `messageToArray` and `messageFromArray`. Tests
+ * check that both paths give the same bytes and fields.
+ */
+import { checkEncodable, decode, encodeBorrowed } from '../encoding/codec.js';
+import { any } from '../encoding/fields.js';
+import { ignoreFieldError, MsgpackReader } from '../encoding/reader.js';
+import { ITEM_BYTES_MAX, MsgpackWriter } from '../encoding/writer.js';
+import { ConcordError } from '../errors.js';
+import { LIMITS } from '../limits.js';
+import { FILE_SERVICE, HASH_BYTES, HASH_FIELD } from '../schema/services/files.js';
+import type { FrameWriter } from './frame.js';
+import {
+  MESSAGES,
+  type Message,
+  type MessageName,
+  type MessageOf,
+  messageFromArray,
+  messageToArray,
+} from './messages.js';
+
+/** An upper bound on the total size of a message's numbers, flags and item headers. */
+const OVERHEAD_BYTES_MAX = 64;
+const EMPTY_BUFFER = Buffer.alloc(0);
+
+/** A message is an array of `items` elements, the first of which is the message `number`. */
+interface MessageHeader {
+  readonly items: number;
+  readonly number: number;
+}
+
+function headerOf(name: MessageName): MessageHeader {
+  return { items: 1 + Object.keys(MESSAGES[name].fields).length, number: MESSAGES[name].number };
+}
+
+const COMMAND = headerOf('command');
+const READ = headerOf('read');
+const REPLY = headerOf('reply');
+const CACHE_READ = headerOf('cache_read');
+const APPEND = headerOf('append');
+const APPEND_REPLY = headerOf('append_reply');
+const CHUNK_WRITE = headerOf('chunk_write');
+const ANSWER = headerOf('answer');
+
+const reader = new MsgpackReader('the message');
+
+/** Only messages with an `any` field are checked before encoding. The types of the others guarantee valid values. */
+const MESSAGES_WITH_ANY: ReadonlySet<string> = new Set(
+  Object.entries(MESSAGES)
+    .filter(([, schema]) => Object.values(schema.fields).some((field) => field === any))
+    .map(([name]) => name),
+);
+
+/** Adds a message to `frames`. @throws ConcordError INVALID or FRAME_TOO_BIG, and nothing is added */
+export function addMessage(frames: FrameWriter, message: Message): void {
+  if (message.kind === 'chunk_write') {
+    const { correlation, hash, data, spread } = message;
+    const prefix = beginPrefix(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
+    frames.addZeroCopy(prefix.view(), data, encodeBorrowed(spread));
+  } else if (message.kind === 'answer' && Buffer.isBuffer(message.value)) {
+    const prefix = beginPrefix(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
+    frames.addZeroCopy(prefix.view(), message.value, EMPTY_BUFFER);
+  } else {
+    const writer = writeInPlace(frames, message);
+    if (writer === undefined) frames.add(encodeMessage(message));
+    else frames.end(writer.position);
+  }
+}
+
+/** Writes a frequent message directly into the buffer of `frames`. Returns undefined for any other message. */
+function writeInPlace(frames: FrameWriter, message: Message): MsgpackWriter | undefined {
+  switch (message.kind) {
+    case 'command':
+      return beginFrame(frames, COMMAND, message.envelope.length).uint(message.correlation).bytes(message.envelope);
+    case 'read': {
+      const { correlation, deadline_ms, group, name, fence, operation, body } = message;
+      const writer = beginFrame(frames, READ, 3 * (group.length + name.length + fence.length) + body.length);
+      return writer.uint(correlation).uint(deadline_ms).text(group).text(name).text(fence).uint(operation).bytes(body);
+    }
+    case 'reply': {
+      const { correlation, group, term, index, ok, result } = message;
+      const writer = beginFrame(frames, REPLY, 3 * group.length + result.length);
+      return writer.uint(correlation).text(group).uint(term).uint(index).flag(ok).bytes(result);
+    }
+    case 'cache_read': {
+      const { correlation, deadline_ms, key, flags } = message;
+      const writer = beginFrame(frames, CACHE_READ, 3 * key.length);
+      return writer.uint(correlation).uint(deadline_ms).text(key).uint(flags);
+    }
+    case 'append': {
+      const { group, term, previousIndex, previousTerm, commit, runs } = message;
+      let payload_max = 3 * group.length;
+      for (const batch of runs) payload_max += ITEM_BYTES_MAX + batch.length;
+      const writer = beginFrame(frames, APPEND, payload_max);
+      writer.text(group).uint(term).uint(previousIndex).uint(previousTerm).uint(commit).array(runs.length);
+      for (const batch of runs) writer.bytes(batch);
+      return writer;
+    }
+    case 'append_reply': {
+      const { group, term, rejected, match, hintIndex, hintTerm, repairing } = message;
+      const writer = beginFrame(frames, APPEND_REPLY, 3 * group.length);
+      return writer.text(group).uint(term).flag(rejected).uint(match).uint(hintIndex).uint(hintTerm).flag(repairing);
+    }
+    default:
+      return undefined;
+  }
+}
+
+/** `payload_max` must cover all strings and binaries, or the writer would continue outside the frame's buffer. */
+function beginFrame(frames: FrameWriter, { items, number }: MessageHeader, payload_max: number): MsgpackWriter {
+  return new MsgpackWriter(frames.begin(OVERHEAD_BYTES_MAX + payload_max), frames.position).array(items).uint(number);
+}
+
+/** Begins the part of a message that precedes a large binary, which is not copied. */
+function beginPrefix({ items, number }: MessageHeader, payload_max: number): MsgpackWriter {
+  return new MsgpackWriter(Buffer.allocUnsafe(OVERHEAD_BYTES_MAX + payload_max)).array(items).uint(number);
+}
+
+/** The next call of any encoder overwrites the result, so copy it immediately. @throws ConcordError INVALID */
+export function encodeMessage(message: Message): Buffer {
+  const fields = messageToArray(message);
+  if (MESSAGES_WITH_ANY.has(message.kind)) checkEncodable(fields);
+  return encodeBorrowed(fields);
+}
+
+/** Validates an admin request whose fields come from an application. @throws ConcordError INVALID, TOO_BIG */
+export function checkAdminMessage(message: MessageOf<'admin'>): void {
+  for (const [name, field] of Object.entries(MESSAGES[message.kind].fields)) {
+    try {
+      field.check((message as unknown as Record<string, unknown>)[name]);
+    } catch (error) {
+      throw new ConcordError('INVALID', `${name}: ${(error as Error).message}`);
+    }
+  }
+  const bytes = encodeMessage(message).length + OVERHEAD_BYTES_MAX;
+  if (bytes <= LIMITS.frame_bytes_max) return;
+  throw new ConcordError('TOO_BIG', `message too large: ${bytes} bytes, the limit is ${LIMITS.frame_bytes_max}`);
+}
+
+/**
+ * Decodes a frame's body. Only the Buffers in a command, reply, append or chunk share memory with `body`: copy a small
+ * part before retaining it for long.
+ * @throws ConcordError BAD_MESSAGE, FieldError
+ */
+export function decodeMessage(body: Buffer): Message {
+  return decodeFast(body) ?? messageFromArray(decode(body));
+}
+
+/**
+ * The fast path of `decodeMessage`. Returns undefined for other messages and for malformed ones, whose errors the
+ * general path reports. A `read` waits for its confirmation, so its argument is copied.
+ */
+export function decodeFast(body: Buffer): Message | undefined {
+  try {
+    switch (body[1]) {
+      case COMMAND.number:
+        return decodeCommand(body);
+      case READ.number:
+        return decodeRead(body);
+      case REPLY.number:
+        return decodeReply(body);
+      case APPEND.number:
+        return decodeAppend(body);
+      case CHUNK_WRITE.number:
+        return decodeChunkWrite(body);
+      case ANSWER.number:
+        return decodeBinaryAnswer(body);
+      default:
+        return decodeInPlace(body, 0, body.length);
+    }
+  } catch (error) {
+    return ignoreFieldError(error);
+  }
+}
+
+/** Decodes a frequent message without binaries directly from a larger buffer. Undefined for other messages. */
+export function decodeInPlace(bytes: Buffer, start: number, end: number): Message | undefined {
+  try {
+    if (bytes[start + 1] === CACHE_READ.number) return decodeCacheRead(bytes, start, end);
+    return bytes[start + 1] === APPEND_REPLY.number ? decodeAppendReply(bytes, start, end) : undefined;
+  } catch (error) {
+    return ignoreFieldError(error);
+  }
+}
+
+function openMessage({ items }: MessageHeader, bytes: Buffer, start = 0, end = bytes.length): void {
+  reader.openArray(bytes, start, items, end);
+  reader.u32();
+}
+
+function decodeCommand(body: Buffer): MessageOf<'command'> {
+  openMessage(COMMAND, body);
+  const correlation = reader.u32();
+  return { kind: 'command', correlation, envelope: reader.lastView(LIMITS.envelope_bytes_max) };
+}
+
+function decodeRead(body: Buffer): MessageOf<'read'> {
+  openMessage(READ, body);
+  const correlation = reader.u32();
+  const deadline_ms = reader.u32();
+  const group = reader.text(LIMITS.group_length_max);
+  const name = reader.text(LIMITS.name_length_max);
+  const fence = reader.text(LIMITS.fence_length_max);
+  const operation = reader.u32();
+  const argument = Buffer.from(reader.lastView(LIMITS.body_bytes_max));
+  return { kind: 'read', correlation, deadline_ms, group, name, fence, operation, body: argument };
+}
+
+function decodeReply(body: Buffer): MessageOf<'reply'> {
+  openMessage(REPLY, body);
+  const correlation = reader.u32();
+  const group = reader.text(LIMITS.group_length_max);
+  const term = reader.u53();
+  const index = reader.u53();
+  const ok = reader.flag();
+  return { kind: 'reply', correlation, group, term, index, ok, result: reader.lastView(LIMITS.frame_bytes_max) };
+}
+
+function decodeCacheRead(bytes: Buffer, start: number, end: number): MessageOf<'cache_read'> {
+  openMessage(CACHE_READ, bytes, start, end);
+  const correlation = reader.u32();
+  const deadline_ms = reader.u32();
+  const key = reader.text(LIMITS.name_length_max);
+  const flags = reader.u32();
+  reader.end();
+  return { kind: 'cache_read', correlation, deadline_ms, key, flags };
+}
+
+function decodeAppend(body: Buffer): MessageOf<'append'> {
+  openMessage(APPEND, body);
+  const group = reader.text(LIMITS.group_length_max);
+  const term = reader.u53();
+  const previousIndex = reader.u53();
+  const previousTerm = reader.u53();
+  const commit = reader.u53();
+  const runs: Buffer[] = [];
+  for (let remaining = reader.arrayLength(LIMITS.runs_per_append_max); remaining > 0; remaining--)
+    runs.push(reader.view(LIMITS.frame_bytes_max));
+  reader.end();
+  return { kind: 'append', group, term, previousIndex, previousTerm, commit, runs };
+}
+
+function decodeAppendReply(bytes: Buffer, start: number, end: number): MessageOf<'append_reply'> {
+  openMessage(APPEND_REPLY, bytes, start, end);
+  const group = reader.text(LIMITS.group_length_max);
+  const term = reader.u53();
+  const rejected = reader.flag();
+  const match = reader.u53();
+  const hintIndex = reader.u53();
+  const hintTerm = reader.u53();
+  const repairing = reader.flag();
+  reader.end();
+  return { kind: 'append_reply', group, term, rejected, match, hintIndex, hintTerm, repairing };
+}
+
+function decodeChunkWrite(body: Buffer): MessageOf<'chunk_write'> {
+  openMessage(CHUNK_WRITE, body);
+  const correlation = reader.u32();
+  const hash = HASH_FIELD.check(Buffer.from(reader.view(HASH_BYTES)));
+  const data = reader.view(FILE_SERVICE.limits.chunk_bytes_max.value);
+  const spread = reader.flag();
+  reader.end();
+  return { kind: 'chunk_write', correlation, hash, data, spread };
+}
+
+function decodeBinaryAnswer(body: Buffer): MessageOf<'answer'> | undefined {
+  openMessage(ANSWER, body);
+  const correlation = reader.u32();
+  if (reader.peek() !== 'bytes') return undefined;
+  return { kind: 'answer', correlation, value: reader.lastView(LIMITS.frame_bytes_max) };
+}

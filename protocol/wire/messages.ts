@@ -1,0 +1,424 @@
+/**
+ * The schema of all protocol messages. A message is one MessagePack array: its number, then its fields in the order
+ * declared here. The receiver validates each message against this schema before use. See also docs/reference.md.
+ */
+import {
+  any,
+  bytes,
+  type Field,
+  FieldError,
+  type FieldValue,
+  flag,
+  list,
+  oneOf,
+  text,
+  tuple,
+  u32,
+  u53,
+} from '../encoding/fields.js';
+import { LIMITS } from '../limits.js';
+import { FILE_DURABILITY_LEVELS, FILE_SERVICE, HASH_FIELD } from '../schema/services/files.js';
+
+/** Sent in every hello. Peers and clients with another protocol version are refused. */
+export const PROTOCOL_VERSION = 1;
+
+/** Who may send a message: `both` (either side), `client`, `node` (to a client) or `peer` (node to node). */
+export type SenderRole = 'both' | 'client' | 'node' | 'peer';
+
+interface MessageSchema<F extends Record<string, Field<unknown>>> {
+  readonly number: number;
+  readonly sender: SenderRole;
+  readonly fields: F;
+}
+
+function message<const F extends Record<string, Field<unknown>>>(
+  number: number,
+  sender: SenderRole,
+  fields: F,
+): MessageSchema<F> {
+  return { number, sender, fields };
+}
+
+/** The maximum number of skipped log entries that a node remembers. */
+export const SKIPPED_ENTRIES_MAX = 512;
+export const OVERDUE_SESSIONS_MAX = 10_000;
+
+const id = text(LIMITS.id_length_max);
+const group = text(LIMITS.group_length_max);
+const correlation = u32;
+const key = text(LIMITS.name_length_max);
+const members = list(tuple(id, text(LIMITS.address_length_max)), LIMITS.members_max);
+
+/** All protocol messages. A message number is never reused. */
+export const MESSAGES = {
+  // Handshake and liveness messages, which either side can send.
+  /**
+   * Identifies the sender. `role` is 'client' or 'peer', and a `cluster` of '' accepts any cluster. Peers also set
+   * `incarnation`, `bootstrapped`, `address`, `recorded` (the incarnation that they have stored for the receiver) and
+   * `as_of` (the log index in `c` of their member list). A client that cannot reach a member names it in `to` and
+   * connects to another member, which proxies the connection.
+   */
+  hello: message(1, 'both', {
+    protocol: u32,
+    cluster: text(LIMITS.name_length_max),
+    role: text(16),
+    id: text(LIMITS.name_length_max),
+    incarnation: text(LIMITS.incarnation_length_max),
+    bootstrapped: flag,
+    address: text(LIMITS.address_length_max),
+    features: list(text(64), 64),
+    auth: bytes(1024),
+    recorded: text(LIMITS.incarnation_length_max),
+    as_of: u53,
+    to: id,
+  }),
+  /** The response to a hello. `recorded` is the incarnation that the sender has stored for the peer, or ''. */
+  welcome: message(2, 'both', {
+    protocol: u32,
+    cluster: text(LIMITS.name_length_max),
+    id,
+    incarnation: text(LIMITS.incarnation_length_max),
+    bootstrapped: flag,
+    address: text(LIMITS.address_length_max),
+    features: list(text(64), 64),
+    frame_bytes_max: u32,
+    recorded: text(LIMITS.incarnation_length_max),
+  }),
+  /** The reason why the sender closes the connection. It is the last message on the connection. */
+  refused: message(3, 'both', { code: text(32), message: text(LIMITS.message_length_max), details: any }),
+  ping: message(4, 'both', { correlation }),
+  pong: message(5, 'both', { correlation }),
+
+  // Messages from a client to a node.
+  /** Runs a command. The envelope's bytes are passed unchanged to the Raft log and the followers. */
+  command: message(10, 'client', { correlation, envelope: bytes(LIMITS.envelope_bytes_max) }),
+  /** A linearizable read, which any node can serve. `operation` and `body` are as declared in `OPERATIONS`. */
+  read: message(11, 'client', {
+    correlation,
+    deadline_ms: u32,
+    group,
+    name: text(LIMITS.name_length_max),
+    fence: text(LIMITS.fence_length_max),
+    operation: u32,
+    body: bytes(LIMITS.body_bytes_max),
+  }),
+  /** Renews a session. Only the leader of the coordination group `c` serves it. */
+  keepalive: message(12, 'client', { correlation, session: u53 }),
+  /** An admin request to this node. `word` is its name: `status`, `log`, `transfer`, `sessions`, `metrics`, ... */
+  admin: message(13, 'client', { correlation, deadline_ms: u32, word: text(32), argument: any }),
+  /** Subscribes to `status` messages, at most one per `interval_ms`. An interval of 0 unsubscribes. */
+  subscribe: message(14, 'client', { correlation, interval_ms: u32 }),
+  /**
+   * Reads a key through this node's cache. The reply is [value or null, version, MESI state, 'hit' or 'miss']. `flags`
+   * is a sum of `READ_FLAGS`, which nodes of release 0.2.0 ignore.
+   */
+  cache_read: message(15, 'client', { correlation, deadline_ms: u32, key, flags: u32 }),
+  /**
+   * Writes a key in this node's cache. The reply is [version, state]. `change` is the argument of `line.write` or
+   * `line.update`. `session` is an ID that the client chooses, not a real session. `number` is the write's sequence
+   * number: a retry to the same process over another connection within 45 s is deduplicated. The client no longer waits
+   * for writes up to `confirmed`, so the node forgets them and does not execute late copies. `cache` is the session of
+   * the cache that must execute the write, or 0 for the node's current cache.
+   */
+  cache_write: message(16, 'client', {
+    correlation,
+    deadline_ms: u32,
+    cache: u53,
+    session: u53,
+    number: u53,
+    confirmed: u53,
+    key,
+    change: bytes(LIMITS.body_bytes_max),
+  }),
+  /**
+   * Asks which of these file chunks the node has on disk. The response is [cluster time, [one flag per chunk]]. The
+   * node keeps those chunks for at least an hour of cluster time, so that a new file can use them.
+   */
+  chunks_have: message(17, 'client', {
+    correlation,
+    hashes: list(HASH_FIELD, FILE_SERVICE.limits.hashes_per_message_max.value),
+  }),
+  /** Stores a chunk, and returns the cluster time at which it was on disk. `spread`: replicate it to all members. */
+  chunk_write: message(18, 'client', {
+    correlation,
+    hash: HASH_FIELD,
+    data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
+    spread: flag,
+  }),
+  /**
+   * Returns a verified chunk. If `fetch` is true, a node whose copy is missing or corrupt first fetches it from another
+   * node. Fails with NO_COPY if no queried node has the chunk.
+   */
+  chunk_read: message(19, 'client', { correlation, deadline_ms: u32, hash: HASH_FIELD, fetch: flag }),
+  /**
+   * Replicates the file with this root and size until enough nodes store it durably. The response has the arguments for
+   * `file.put`: [[nodes that have the file], cluster time from which they are guaranteed to keep it].
+   */
+  chunks_spread: message(28, 'client', {
+    correlation,
+    deadline_ms: u32,
+    root: HASH_FIELD,
+    size: u53,
+    wanted: oneOf(...FILE_DURABILITY_LEVELS),
+  }),
+  /**
+   * Appends bytes to a file, or creates the file. Appends to one file are queued: each waits until the previous one is
+   * committed. `least` is the newest file version that the sender has seen. The response has the arguments for
+   * `file.put`: [previous version, root, size, sha256, hash state, nodes, staged_at]. It is nil if the new hash
+   * requires all of the file's bytes; the client must then put the whole file.
+   */
+  file_append: message(29, 'client', {
+    correlation,
+    deadline_ms: u32,
+    path: text(FILE_SERVICE.limits.path_bytes_max.value),
+    data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
+    least: u53,
+    wanted: oneOf(...FILE_DURABILITY_LEVELS),
+  }),
+  /** Like `chunk_write`, for the first `kept` bytes of chunk `before` plus `data`. NO_COPY if `before` is missing. */
+  chunk_grow: message(30, 'client', {
+    correlation,
+    hash: HASH_FIELD,
+    before: HASH_FIELD,
+    kept: u32,
+    data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
+  }),
+  /**
+   * Returns a chunk as this node stores it: [base chunk or nil, length of the prefix from the base, remaining bytes],
+   * or NO_COPY. A node that was down uses it to fetch only the appended part of a file.
+   */
+  chunk_piece: message(31, 'client', { correlation, hash: HASH_FIELD }),
+
+  // Messages from a node to a client.
+  /** The leader of each Raft group ('' if none), sent after the welcome and on every change. `shards` is constant. */
+  leaders: message(20, 'node', {
+    members,
+    groups: list(tuple(group, u53, text(LIMITS.id_length_max)), LIMITS.groups_max),
+    shards: u32,
+    map: u53,
+  }),
+  /** A command or read was executed. If not `ok`, `result` is the state machine's error: [code, message, details]. */
+  reply: message(21, 'node', {
+    correlation,
+    group,
+    term: u53,
+    index: u53,
+    ok: flag,
+    result: bytes(LIMITS.frame_bytes_max),
+  }),
+  /** A command or read was not executed. If `definite` is false, it may have been executed. */
+  failure: message(22, 'node', {
+    correlation,
+    code: text(32),
+    message: text(LIMITS.message_length_max),
+    definite: flag,
+    details: any,
+  }),
+  /** The command has joined a wait queue. An `outcome` message follows. */
+  pending: message(23, 'node', { correlation, group, term: u53, index: u53 }),
+  /** The result of a `pending` command. The node resends it until the session confirms it. */
+  outcome: message(24, 'node', {
+    group,
+    session: u53,
+    lane: u53,
+    term: u53,
+    index: u53,
+    ok: flag,
+    result: bytes(LIMITS.frame_bytes_max),
+  }),
+  /** The response to `keepalive`, `admin` and `subscribe`. */
+  answer: message(25, 'node', { correlation, value: any }),
+  /** The node's state: all of it if `whole` is true, otherwise the changes since the previous `status`. */
+  status: message(26, 'node', { sequence: u53, whole: flag, state: any }),
+  /**
+   * Sent to a cache after its `line.watch`. `recalls` has the cache lines that others wait for, as [key, grant, 0 to
+   * write or 1 to read]. `orphans` has those that it must recover as a backup replica, as [ended owner session, key].
+   */
+  recalls: message(27, 'node', {
+    group,
+    session: u53,
+    recalls: list(tuple(key, u53, u32), LIMITS.recalls_max),
+    orphans: list(tuple(u53, key), LIMITS.recalls_max),
+  }),
+
+  // Messages between peers. node/raft documents the Raft messages.
+  vote_request: message(40, 'peer', {
+    group,
+    term: u53,
+    pre: flag,
+    lastIndex: u53,
+    lastTerm: u53,
+    transfer: flag,
+  }),
+  vote_reply: message(41, 'peer', { group, term: u53, pre: flag, granted: flag }),
+  append: message(42, 'peer', {
+    group,
+    term: u53,
+    previousIndex: u53,
+    previousTerm: u53,
+    commit: u53,
+    runs: list(bytes(LIMITS.frame_bytes_max), LIMITS.runs_per_append_max),
+  }),
+  append_reply: message(43, 'peer', {
+    group,
+    term: u53,
+    rejected: flag,
+    match: u53,
+    hintIndex: u53,
+    hintTerm: u53,
+    repairing: flag,
+  }),
+  /** One heartbeat for all Raft groups that the sender leads, with [group, term, commit, cluster time] for each. */
+  heartbeat: message(44, 'peer', { round: u53, groups: list(tuple(group, u53, u53, u53), LIMITS.groups_max) }),
+  /** Echoes the round. `strays` has [group, own term] where the sender is not a follower in the heartbeat's term. */
+  heartbeat_reply: message(45, 'peer', { round: u53, strays: list(tuple(group, u53), LIMITS.groups_max) }),
+  timeout_now: message(46, 'peer', { group, term: u53 }),
+  read_index: message(47, 'peer', { group, term: u53, context: u53 }),
+  read_index_reply: message(48, 'peer', { group, term: u53, context: u53, index: u53, refused: flag }),
+  /** Updates the sender's hello or welcome, after it has connected to every member or has become a member. */
+  introduction: message(49, 'peer', {
+    cluster: text(LIMITS.name_length_max),
+    incarnation: text(LIMITS.incarnation_length_max),
+    bootstrapped: flag,
+    recorded: text(LIMITS.incarnation_length_max),
+  }),
+
+  // Snapshot transfer, for a member that needs entries which the leader's log no longer has.
+  /** The leader offers a snapshot as of `index`. A repeated offer causes lost messages to be resent. */
+  snapshot_offer: message(50, 'peer', { group, term: u53, transfer: u53, index: u53, indexTerm: u53 }),
+  /** A snapshot chunk of packed rows, numbered from 1. Only the last chunk has `head`, the checkpoint metadata. */
+  snapshot_rows: message(51, 'peer', {
+    group,
+    transfer: u53,
+    sequence: u53,
+    rows: bytes(LIMITS.frame_bytes_max),
+    head: bytes(LIMITS.head_bytes_max),
+  }),
+  /** Acknowledges `received` snapshot chunks. `again`: resend the later ones. `state`: see `SNAPSHOT_STATE`. */
+  snapshot_ack: message(52, 'peer', { group, transfer: u53, received: u53, again: flag, state: u32 }),
+
+  // Term recovery, for a member that has lost data, including its votes.
+  /** Requests the receiver's term in each Raft group. */
+  terms_ask: message(53, 'peer', {}),
+  /** The highest term that the sender may have used in each Raft group, and removed members, which need not respond. */
+  terms: message(54, 'peer', {
+    groups: list(tuple(group, u53), LIMITS.groups_max),
+    removed: list(id, LIMITS.member_names_max),
+  }),
+
+  /** To the leader of `c`: shards that the sender leads have reached their placement of the given map epoch. */
+  settled: message(55, 'peer', { shards: list(tuple(group, u53), LIMITS.shards_max) }),
+
+  /** Whether the sender's disk is nearly full, so that other nodes should lead. Sent on change and on connect. */
+  room: message(56, 'peer', { lacking: flag }),
+
+  /** Requests the receiver's wall-clock time; `sent` is echoed. Only for peers that support entries of version 3. */
+  clock_ask: message(57, 'peer', { sent: u53 }),
+  /** The response to `clock_ask`. `wall` is the sender's wall-clock time in Unix ms. */
+  clock: message(58, 'peer', { sent: u53, wall: u53 }),
+
+  /** Whether the sender is still catching up after a start, so other nodes should lead. Needs entries of version 3. */
+  behind: message(59, 'peer', { is: flag }),
+
+  // Messages between the cache that owns a cache line and its backup replica, which holds unflushed writes.
+  /** A key's newest write: [value or null, version, TTL in ms or 0]. The shard has all versions up to `flushed`. */
+  record: message(60, 'peer', {
+    owner: u53,
+    backup: u53,
+    flushed: u53,
+    key,
+    record: bytes(LIMITS.envelope_bytes_max),
+  }),
+  /** The backup replica acknowledges that it holds this version of the key. */
+  kept: message(61, 'peer', { owner: u53, backup: u53, key, version: u53 }),
+  /** Asks whether an acknowledged, unflushed cache write depends on the stopping sender. Repeated until none does. */
+  stopping: message(62, 'peer', {}),
+  /** The response to `stopping`. */
+  needed: message(63, 'peer', { needed: flag }),
+
+  // Stopped replicas and comparisons (node/integrity). Sent only to members that support entries of version 4.
+  /** The sender's replica is stopped, and requests a `replica_state`. */
+  replica_stopped: message(64, 'peer', { group }),
+  /** `applied`: the index up to which the sender's state is usable. `failed`: the entry that threw. 0 means none. */
+  replica_state: message(65, 'peer', { group, applied: u53, stopped: flag, failed: u53 }),
+  /** Requests a snapshot as of `index` or later from any replica. The `snapshot_offer` that follows has term 0. */
+  rebuild_request: message(66, 'peer', { group, index: u53 }),
+  /** The leader of `term` instructs a diverged replica to rebuild its state from one of `sources`. */
+  rebuild: message(67, 'peer', { group, term: u53, sources: list(id, LIMITS.members_max) }),
+  /** The log entries that an operator has skipped, each as [group, index, term]. */
+  skipped: message(68, 'peer', { entries: list(tuple(group, u53, u53), SKIPPED_ENTRIES_MAX) }),
+  /** The sender's state digest as of entry `index`, as [table, hash] pairs. Version 0: it could not be computed. */
+  digest: message(69, 'peer', { group, index: u53, version: u32, tables: list(tuple(text(64), text(64)), 256) }),
+
+  /**
+   * To the leader of `c`, if it supports entries of version 4: the sessions that are late in returning a recalled cache
+   * line to a shard that the sender leads. Replaces the sender's previous list, and is repeated while it is not empty.
+   */
+  overdue: message(70, 'peer', { sessions: list(u53, OVERDUE_SESSIONS_MAX) }),
+  /**
+   * The members that the sender is connected to, with the addresses that they announced. Sent when a link comes up, so
+   * that members that have moved find each other without a quorum.
+   */
+  addresses: message(71, 'peer', { members }),
+} as const;
+
+/** A snapshot's state at its receiver. `declined`: it is useless or cannot continue, so the leader offers another. */
+export const SNAPSHOT_STATE = { coming: 0, installed: 1, declined: 2 } as const;
+
+export type MessageName = keyof typeof MESSAGES;
+
+export type MessageOf<N extends MessageName> = { readonly kind: N } & {
+  readonly [F in keyof (typeof MESSAGES)[N]['fields']]: FieldValue<(typeof MESSAGES)[N]['fields'][F]>;
+};
+
+export type Message = { [N in MessageName]: MessageOf<N> }[MessageName];
+
+interface MessageLayout {
+  readonly name: MessageName;
+  readonly number: number;
+  readonly fieldNames: readonly string[];
+  readonly fieldTypes: readonly Field<unknown>[];
+}
+
+const LAYOUTS_BY_NAME = new Map<string, MessageLayout>();
+const LAYOUTS_BY_NUMBER: (MessageLayout | undefined)[] = [];
+for (const [name, schema] of Object.entries(MESSAGES)) {
+  const layout: MessageLayout = {
+    name: name as MessageName,
+    number: schema.number,
+    fieldNames: Object.keys(schema.fields),
+    fieldTypes: Object.values(schema.fields),
+  };
+  LAYOUTS_BY_NAME.set(name, layout);
+  LAYOUTS_BY_NUMBER[schema.number] = layout;
+}
+
+export function messageToArray(message: Message): unknown[] {
+  const layout = LAYOUTS_BY_NAME.get(message.kind);
+  if (layout === undefined) throw new FieldError(`unknown message kind ${message.kind}`);
+  const items: unknown[] = [layout.number];
+  for (const name of layout.fieldNames) items.push((message as unknown as Record<string, unknown>)[name]);
+  return items;
+}
+
+/** Validates a decoded array as a message. @throws FieldError naming the invalid message and field */
+export function messageFromArray(value: unknown): Message {
+  if (!Array.isArray(value) || typeof value[0] !== 'number')
+    throw new FieldError('a message must be an array that starts with its message number');
+  const layout = LAYOUTS_BY_NUMBER[value[0]];
+  if (layout === undefined) throw new FieldError(`unknown message number ${value[0]}`);
+  if (value.length !== layout.fieldTypes.length + 1)
+    throw new FieldError(
+      `message ${layout.name} must have ${layout.fieldTypes.length} fields, got ${value.length - 1}`,
+    );
+  const result: Record<string, unknown> = { kind: layout.name };
+  for (let i = 0; i < layout.fieldTypes.length; i++) {
+    const name = layout.fieldNames[i] ?? '';
+    try {
+      result[name] = layout.fieldTypes[i]?.check(value[i + 1]);
+    } catch (error) {
+      throw new FieldError(`${layout.name}.${name}: ${(error as Error).message}`);
+    }
+  }
+  return result as unknown as Message;
+}
