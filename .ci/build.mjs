@@ -7,7 +7,7 @@ import { join } from 'node:path';
 const SOURCE_DIRECTORIES = ['node', 'protocol', 'test', 'tui'];
 const BUILD_INFO = 'dist/.tsbuildinfo';
 const BUILT = 'dist/.built';
-/** The Node.js that ran the last build. The V8 code cache is valid only for that binary (node/compiled.ts). */
+/** The Node.js that ran the last build. The V8 code cache is valid only for that binary (node/runtime/code-cache.ts). */
 const BUILT_WITH = 'dist/.built-with';
 const COMPILED = /\.(js|js\.map|d\.ts)$/;
 const SOURCE = /\.tsx?$/;

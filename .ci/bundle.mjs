@@ -1,7 +1,7 @@
 /**
  * Bundles each program into one file that replaces its main module in dist/, because a bundle loads several times
  * faster than hundreds of modules. Code that a program imports lazily (a screen, batch files) goes into separate files
- * in the same directory. The node's bundle is a script, so that it can use the V8 code cache (node/compiled.ts). All
+ * in the same directory. The node's bundle is a script, so that it can use the V8 code cache (node/runtime/code-cache.ts). All
  * other modules remain as the compiler wrote them, for the library and the tests.
  */
 import { spawnSync } from 'node:child_process';
@@ -77,7 +77,7 @@ async function bundleProgram(program) {
   });
 }
 
-/** The bundle evaluates to the function that node/compiled.ts calls. */
+/** The bundle evaluates to the function that node/runtime/code-cache.ts calls. */
 function bundleNode() {
   return bundle(NODE.program, {
     outfile: NODE.bundle,

@@ -5,7 +5,7 @@
 /** The concord-node executable. Runs the main program, from its bundle if one exists. */
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { compile } from './compiled.js';
+import { compile } from './runtime/code-cache.js';
 
 // Keeps syncs, zero-filling and file reads from waiting for each other. The thread pool reads this variable on first
 // use. Node 20 already uses the pool to load this file, so the shell line above sets the variable too.
@@ -16,7 +16,7 @@ try {
   if (existsSync(bundle)) compile(bundle).run();
   else await import('./program.js');
 } catch (error) {
-  const explanation = (await import('./native-error.js')).explainNativeError(error);
+  const explanation = (await import('./runtime/native-error.js')).explainNativeError(error);
   if (explanation === null) throw error;
   process.stderr.write(`concord-node: ${explanation}\n`);
   process.exit(2);

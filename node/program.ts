@@ -6,19 +6,19 @@ import { parseAddress } from '../protocol/platform/address.js';
 import { lockDirectory } from '../protocol/platform/directory-lock.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { CACHE_SETTINGS } from './cache/node-cache.js';
-import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config.js';
+import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
 import { createFaultyEnvironment } from './faults/injection.js';
-import { watchHeap } from './heap.js';
-import { type NodeLog, openNodeLog } from './observe/log.js';
-import { validateLogDestination } from './observe/log-destination.js';
-import { optimizeAfterStart } from './optimizing.js';
+import { type NodeLog, openNodeLog } from './monitoring/log.js';
+import { validateLogDestination } from './monitoring/log-destination.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
-import { CertificateReloader, describeLockout, readCertificates } from './startup/certificate-files.js';
-import { checkBootstrap, explainLostData, recordRestore, wouldBootstrap } from './startup/founding.js';
+import { watchHeap } from './runtime/heap.js';
+import { optimizeAfterStart } from './runtime/jit-control.js';
+import { checkBootstrap, explainLostData, recordRestore, wouldBootstrap } from './startup/bootstrap-guard.js';
+import { CertificateReloader, describeLockout, readCertificates } from './startup/certificate-reloader.js';
 import { MemberAddressWriter } from './startup/member-addresses.js';
-import { NodeRunner, type NodeRunnerHandlers } from './startup/restarts.js';
+import { NodeRunner, type NodeRunnerHandlers } from './startup/node-runner.js';
+import { createRealEnvironment } from './startup/real-environment.js';
 import { type BootstrappedIdentity, checkSecondCluster, watchForFormerCluster } from './startup/second-cluster.js';
-import { createRealEnvironment } from './world-real.js';
 
 /** Time limit of a graceful shutdown. The process then exits anyway, before the supervisor would kill it. */
 const SHUTDOWN_TIMEOUT_MS = 4500;
@@ -152,7 +152,7 @@ async function main(args: readonly string[]): Promise<void> {
     }
     // Start the HTTP server first, so it can report while the node loads its data. If it fails, the node still runs.
     if (config.http !== '') {
-      const { serveHttp } = await import('./observe/http.js');
+      const { serveHttp } = await import('./monitoring/http.js');
       serveHttp(config.http, () => (isStopping ? null : (node?.node ?? null))).on('error', (error) => {
         log.event('http server failed', { address: config.http, error: error.message });
         process.stderr.write(

@@ -1,9 +1,9 @@
 /** Changes rows in the state store of a stopped node. The rows get valid checksums, as if a bug had written them. */
 import { promisify } from 'node:util';
-import { keyPrefixOf } from '../node/services/cut.js';
-import { readCheckpointMetadata } from '../node/storage/checkpoint-head.js';
-import { RowPacker } from '../node/world/packed-rows.js';
-import { rowsAfter, type StateStoreProvider } from '../node/world/state-store.js';
+import { keyPrefixOf } from '../node/engine/tables/checkpoint-view.js';
+import { RowPacker } from '../node/environment/packed-rows.js';
+import { rowsAfter, type StateStoreProvider } from '../node/environment/state-store.js';
+import { readCheckpointMetadata } from '../node/storage/checkpoint-metadata.js';
 
 /** Changes the first row of a table in a Raft group's checkpoint. `data` is the node's data directory. */
 export async function alterRow(

@@ -14,9 +14,9 @@ import type { CacheState } from '../../protocol/schema/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { type Client, sendFailure, toFailureFields } from '../network/client.js';
-import { BackupReplication, type CachePeerMessage, type CachePeers } from './keeping.js';
-import { cacheState, parseCacheAdminRequest } from './orders.js';
-import { type CacheWriteOutcome, WriteDeduplicator } from './writers.js';
+import { cacheState, parseCacheAdminRequest } from './admin-requests.js';
+import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
+import { type CacheWriteOutcome, WriteDeduplicator } from './write-deduplicator.js';
 
 /** How long this node tries to close a session of its previous process. After that, the session has expired anyway. */
 const CLOSE_OLD_SESSION_MS = 3000;

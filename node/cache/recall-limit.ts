@@ -9,8 +9,8 @@
 import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
 import { OVERDUE_SESSIONS_MAX } from '../../protocol/wire/messages.js';
 import type { Replica } from '../replicas/replica.js';
-import { CoherenceService } from '../services/cache/lines.js';
-import type { SessionsProvider } from '../services/sessions.js';
+import { CoherenceService } from '../services/cache/coherence-service.js';
+import type { SessionsProvider } from '../services/sessions/sessions.js';
 
 /** A holder is overdue this long after a recall. With the session TTL and later commits, the total is below 3 s. */
 const RECALL_GRACE_MS = 200;

@@ -4,13 +4,13 @@
  */
 
 import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
+import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
+import type { StateStore, StoreTransaction } from '../environment/state-store.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import type { CheckpointView } from '../services/cut.js';
-import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
-import type { SegmentPin } from '../storage/inventory.js';
-import type { WriteAheadLog } from '../storage/log.js';
-import type { StateStore, StoreTransaction } from '../world/state-store.js';
+import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import type { SegmentPin } from '../storage/segment-inventory.js';
+import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 
 export interface StorageBudgets {
   /** Maximum memory in bytes for messages, and for rows that are not yet in the state store. */

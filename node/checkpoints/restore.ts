@@ -1,8 +1,8 @@
 /** Restores a state machine from a checkpoint, reading a slice of rows from the state store per loop iteration. */
 import type { Scheduler } from '../../protocol/platform/env.js';
-import type { GroupMachine } from '../services/group-machine.js';
-import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
-import type { StateStore } from '../world/state-store.js';
+import type { StateStore } from '../environment/state-store.js';
+import type { GroupMachine } from '../state-machine/group-machine.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
 /** Maximum bytes of keys and values that are loaded per loop iteration. */
 const SLICE_BYTES_MAX = 256 << 10;

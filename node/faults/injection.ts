@@ -10,10 +10,10 @@ import {
   OPERATIONS,
   type OperationName,
 } from '../../protocol/schema/operations.js';
-import { LinkFaultInjector } from '../network/faulty-links.js';
-import type { Environment, FileSystem } from '../world/world.js';
-import { FaultyFiles, flipBit } from './disk.js';
-import { createVolatileFiles } from './held-files.js';
+import type { Environment, FileSystem } from '../environment/environment.js';
+import { LinkFaultInjector } from '../network/link-fault-injector.js';
+import { FaultyFiles, flipBit } from './faulty-files.js';
+import { createVolatileFiles } from './volatile-files.js';
 
 /** Maximum injected delay of a network link or a disk sync. */
 const INJECTED_DELAY_MS_MAX = 600_000;

@@ -3,15 +3,15 @@
  * into the next pack. A write completes only when both the pack's bytes and its name are durable.
  */
 import type { Scheduler } from '../../protocol/platform/env.js';
-import { fileError, forEachLimited } from '../world/done.js';
-import type { Callback, FileError, FileSystem } from '../world/world.js';
+import { fileError, forEachLimited } from '../environment/callbacks.js';
+import type { Callback, FileError, FileSystem } from '../environment/environment.js';
+import { ChunkIndex, type ChunkLocation, type ChunkPiece } from './chunk-index.js';
 import { CHUNK_BYTES, type ChunkHash, formatChunkHash, matchesChunkHash } from './chunks.js';
 import { loadPacks } from './load-packs.js';
 import { type ChunkData, type ChunkPrefix, isEntryIntact, PACK_BYTES_MAX, type PackEntry } from './pack.js';
 import { PackFiles } from './pack-files.js';
-import type { Pack } from './packs.js';
-import { ChunkIndex, type ChunkLocation, type ChunkPiece } from './places.js';
-import { type ChunkRange, groupIntoRanges, readChunkRange } from './stretches.js';
+import type { Pack } from './pack-set.js';
+import { type ChunkRange, groupIntoRanges, readChunkRange } from './read-ranges.js';
 
 /** One pack is written while another waits for its sync. After a crash, only this many packs can be incomplete. */
 const CONCURRENT_PACK_WRITES_MAX = 2;

@@ -1,6 +1,6 @@
 /** Loads the chunk index from the pack headers. The last packs are fully verified, as a crash can truncate them. */
-import { forEachLimited } from '../world/done.js';
-import type { Callback, FileError } from '../world/world.js';
+import { forEachLimited } from '../environment/callbacks.js';
+import type { Callback, FileError } from '../environment/environment.js';
 import {
   type ChunkData,
   decodePackHeader,

@@ -1,8 +1,9 @@
 /** Stores packs as numbered, write-once files in one directory. */
-import { makeDurableDirectory } from '../storage/folder.js';
+
+import { fileError, forEachLimited, runInParallel } from '../environment/callbacks.js';
+import type { Callback, FileError, FileSystem, OpenOptions } from '../environment/environment.js';
+import { makeDurableDirectory } from '../storage/durable-directory.js';
 import { SegmentFiles } from '../storage/segment-files.js';
-import { fileError, forEachLimited, runInParallel } from '../world/done.js';
-import type { Callback, FileError, FileSystem, OpenOptions } from '../world/world.js';
 import { type ChunkData, decodePackHeader, encodePackHeader, type PackEntry } from './pack.js';
 
 const CONCURRENT_WRITES_MAX = 4;

@@ -1,7 +1,7 @@
 /** How long a node keeps unreferenced chunks, for uploads in progress and for readers of removed versions. */
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
-import { FILE_LIMITS } from '../services/files/files.js';
-import type { MachineLimits } from '../services/machines.js';
+import { FILE_LIMITS } from '../services/files/file-service.js';
+import type { MachineLimits } from '../state-machine/create-machines.js';
 
 export interface FileSettings {
   /** Grace period after a chunk's last write, query or read, in cluster time. A file must commit within half of it. */

@@ -1,8 +1,8 @@
 /** Group commit: writes the pending writes of all Raft groups as one batch, and collects the next during the sync. */
 import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
+import type { EntryBatch } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
-import type { EntryBatch } from '../raft/run.js';
-import type { LogLocation, WriteAheadLog, WriteBatch } from '../storage/log.js';
+import type { LogLocation, WriteAheadLog, WriteBatch } from '../storage/write-ahead-log.js';
 
 export class GroupCommit {
   /** The time that each write batch took to become durable. */

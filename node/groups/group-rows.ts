@@ -1,8 +1,9 @@
 /** Reads the rows of one table of a Raft group from the state store, for tables that load rows on demand. */
+
+import type { ReadBudget } from '../engine/tables/read-cache.js';
+import type { StoredRows } from '../engine/tables/stored-rows.js';
+import type { StoredRow } from '../environment/state-store.js';
 import type { GroupId } from '../raft/types.js';
-import type { ReadBudget } from '../services/read-cache.js';
-import type { StoredRows } from '../services/rows-below.js';
-import type { StoredRow } from '../world/state-store.js';
 
 /** Reads the stored rows of Raft groups by their full keys, including the table prefix. */
 export interface GroupRowSource {

@@ -1,12 +1,13 @@
 /** Runs the background tasks of leaders for all replicas, and notifies them of changes in the coordination group. */
-import { FencePruner } from '../leader/fence-floor.js';
-import { IsolationGuard } from '../leader/out-of-touch.js';
-import { CronPlanner, type ProblemReporter } from '../leader/planner.js';
-import { PermissionRevoker } from '../leader/revoker.js';
+
+import { CronPlanner, type ProblemReporter } from '../leader/cron-planner.js';
+import { FencePruner } from '../leader/fence-pruner.js';
+import { IsolationGuard } from '../leader/isolation-guard.js';
+import { PermissionRevoker } from '../leader/permission-revoker.js';
 import { SessionExpirer } from '../leader/session-expiry.js';
-import { SessionSweeper } from '../leader/sweeper.js';
+import { SessionSweeper } from '../leader/session-sweeper.js';
 import type { Replica, ReplicaHost } from '../replicas/replica.js';
-import type { SessionsProvider } from '../services/sessions.js';
+import type { SessionsProvider } from '../services/sessions/sessions.js';
 import type { UserChange, UserService } from '../services/users/users.js';
 
 /** Delay before a Raft group's leader tasks run again after one of them has thrown. */

@@ -1,21 +1,21 @@
 /** Creates the state machines of a node's Raft groups, and connects them to the state store. */
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
+import { ReadBudget } from '../engine/tables/read-cache.js';
+import { Tables } from '../engine/tables/tables.js';
 import type { GroupId } from '../raft/types.js';
-import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';
-import { keyPrefixOf } from '../services/cut.js';
+import { VALUES_TABLE, ValueStore } from '../services/cache/key-store.js';
 import type { VersionRow } from '../services/files/rows.js';
-import type { GroupMachine } from '../services/group-machine.js';
+import { MESSAGES_TABLE, MessageStore } from '../services/messages/message-store.js';
+import type { UserChange } from '../services/users/users.js';
 import {
   type CoordinationMachine,
   createCoordinationMachine,
   createShardMachine,
   type MachineLimits,
   type ServiceCounts,
-} from '../services/machines.js';
-import { MESSAGES_TABLE, MessageStore } from '../services/messages/messages.js';
-import { ReadBudget } from '../services/read-cache.js';
-import { Tables } from '../services/tables.js';
-import type { UserChange } from '../services/users/users.js';
+} from '../state-machine/create-machines.js';
+import type { GroupMachine } from '../state-machine/group-machine.js';
 import { type GroupRowSource, GroupRows } from './group-rows.js';
 
 /** The fraction of the memory budget for rows that paged tables have read from the state store. */

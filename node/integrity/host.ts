@@ -1,6 +1,6 @@
 /** The node services that the integrity checks (replica comparison, stopped replicas and rebuilds) depend on. */
 import type { Message } from '../../protocol/wire/messages.js';
-import type { StateStorage } from '../checkpoints/state-keeper.js';
+import type { StateStorage } from '../checkpoints/state-storage.js';
 import type { Groups } from '../groups/groups.js';
 import { allMembers } from '../raft/quorum.js';
 import type { NodeId } from '../raft/types.js';

@@ -3,11 +3,12 @@
  * the length of the checkpoint metadata (u32, big-endian), the metadata, and the rows in `RowPacker` format. A node
  * keeps only the first and the latest copy per Raft group, so that repeated rebuilds cannot fill the disk.
  */
+
+import { type AsyncStep, runInSeries } from '../environment/callbacks.js';
+import type { Callback, File, FileSystem } from '../environment/environment.js';
+import type { StateStore } from '../environment/state-store.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
-import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
-import { type AsyncStep, runInSeries } from '../world/done.js';
-import type { StateStore } from '../world/state-store.js';
-import type { Callback, File, FileSystem } from '../world/world.js';
+import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
 /** Copies a checkpoint to a file, and passes the file's path to `done`. */
 export type StateCopier = (group: string, metadata: CheckpointMetadata, done: Callback<string>) => void;

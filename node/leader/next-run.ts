@@ -1,7 +1,7 @@
 /** Computes a cron schedule's next run from its last run and the wall clock, which may have been corrected since. */
 import { describeCronError, findScheduleAmbiguity } from '../../protocol/cron/dialect.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
-import type { UnplannedSchedule } from '../services/machine.js';
+import type { UnplannedSchedule } from '../engine/service.js';
 import type { PlannedCron } from '../services/queues/schedules.js';
 
 /** If the wall clock is at most this far behind the last run, no run is repeated. Clocks can differ this much. */

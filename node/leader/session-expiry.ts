@@ -5,10 +5,10 @@
  * TTLs are measured in cluster time, which can run late but never early.
  */
 import { ConcordError } from '../../protocol/errors.js';
+import { ENTRY_SESSIONS_MAX, encodeExpireEntry } from '../engine/log-entries.js';
 import type { ReadCallback } from '../replicas/pending-reads.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { ENTRY_SESSIONS_MAX, encodeExpireEntry } from '../services/entry.js';
-import type { SessionsProvider } from '../services/sessions.js';
+import type { SessionsProvider } from '../services/sessions/sessions.js';
 import type { UserService } from '../services/users/users.js';
 
 /** Minimum cluster time between expiry checks. It limits the work if many sessions expire one after another. */

@@ -7,10 +7,10 @@ import { isCacheClient } from '../../protocol/schema/services/cache.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
 import type { Message } from '../../protocol/wire/messages.js';
-import { ByteBudget } from './budget.js';
+import { ByteBudget } from './byte-budget.js';
 import { type Client, type Login, type RequestDescription, type RequestTrace, toFailureFields } from './client.js';
+import { FairScheduler, UserShare } from './fair-scheduler.js';
 import { OpenRequests } from './open-requests.js';
-import { FairScheduler, UserShare } from './sharing.js';
 
 /** Above this much queued output, a client gets retryable errors instead of results, so it is not dropped as slow. */
 const RESULTS_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;

@@ -1,8 +1,8 @@
 /** The `name:value` features that members exchange in `hello` and `welcome`. Every release ignores unknown names. */
 import { ownValue } from '../../protocol/util/records.js';
-import { ENTRIES_VERSION } from '../raft/run.js';
+import { ENTRIES_VERSION } from '../raft/entry-batch.js';
 import type { Identity } from '../storage/identity.js';
-import { entryVersionOf, findOutdatedMember, type VersionSources } from './outdated.js';
+import { entryVersionOf, findOutdatedMember, type VersionSources } from './entry-versions.js';
 
 /** Maximum number of other members' versions in one `hello`: the first release accepts only 64 features. */
 const RELAYED_VERSIONS_MAX = 56;

@@ -1,9 +1,9 @@
 /** Exchanges status with the connected members: free disk space, catch-up after startup, clocks and addresses. */
 import type { Message } from '../../protocol/wire/messages.js';
-import type { Environment } from '../world/world.js';
-import type { MemberClocks } from './clocks.js';
+import type { Environment } from '../environment/environment.js';
 import type { MemberFeatures } from './features.js';
-import type { PeerLinks } from './peers.js';
+import type { MemberClocks } from './member-clocks.js';
+import type { PeerLinks } from './peer-links.js';
 
 /** The entry version that introduced each message. Version 4 and later also send pongs while receiving a frame. */
 const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4 } as const;

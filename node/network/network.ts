@@ -7,15 +7,15 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
-import type { Environment } from '../world/world.js';
+import type { Environment } from '../environment/environment.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
+import { ClientProxy } from './client-proxy.js';
 import { type ClientConnection, ClientRegistry } from './clients.js';
-import { Membership, type MembershipHandlers, type MembershipOptions } from './members.js';
-import { PendingHandshakes } from './newcomers.js';
-import type { PeerLinks } from './peers.js';
-import { ClientProxy } from './relays.js';
-import { IdleTimeout } from './silence.js';
+import { IdleTimeout } from './idle-timeout.js';
+import { Membership, type MembershipHandlers, type MembershipOptions } from './membership.js';
+import type { PeerLinks } from './peer-links.js';
+import { PendingHandshakes } from './pending-handshakes.js';
 
 /** Connections that have not sent a `hello` are limited to this number, and to a fraction of the file descriptors. */
 const HANDSHAKES_MAX = 256;

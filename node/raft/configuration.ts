@@ -1,5 +1,5 @@
 /** Raft configurations as log entries. Each is alone in its entry batch, so larger batches need no inspection. */
-import { type EntryBatch, EntryBatchError, firstEntry } from './run.js';
+import { type EntryBatch, EntryBatchError, firstEntry } from './entry-batch.js';
 import { CONFIGURATION_ENTRY, type Configuration } from './types.js';
 
 export function encodeConfiguration(configuration: Configuration): Buffer {

@@ -1,7 +1,7 @@
 /** Changes a replica's log, and updates the unsaved entries, active configuration and commit index to match. */
 import { readConfiguration } from './configuration.js';
+import { type EntryBatch, lastIndexOf } from './entry-batch.js';
 import { FollowerProgress } from './progress.js';
-import { type EntryBatch, lastIndexOf } from './run.js';
 import { activeConfiguration, adoptLeaderTime, onConfigurationChanged, otherMembers, type RaftState } from './state.js';
 import { invariant } from './types.js';
 

@@ -5,8 +5,10 @@
  */
 import { hasUnsavedChanges, onWriteDurable, rewriteUnapplied, takeWrite } from './durability.js';
 import { campaign, campaignAsTransferTarget, onVoteDurable, onVoteReply, onVoteRequest } from './election.js';
-import { acknowledgeEntries, onAppend } from './following.js';
+import type { EntryBatch } from './entry-batch.js';
+import { acknowledgeEntries, onAppend } from './follower.js';
 import { heartbeatFor, onHeartbeat, onHeartbeatReply } from './heartbeat.js';
+import { createRaftState, type RaftGroupOptions } from './initial-state.js';
 import { checkInvariants } from './invariants.js';
 import {
   beginTransfer,
@@ -17,13 +19,12 @@ import {
   sendTimeoutNowIfReady,
 } from './leadership.js';
 import { onLinkDown, onLinkUp } from './links.js';
-import type { LogView } from './log.js';
 import { advanceMembership, informRemovedNode, setTargetMembers } from './membership.js';
 import { allMembers, isQuorum, isVoter } from './quorum.js';
+import type { LogView } from './raft-log.js';
 import { confirmReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
 import { checkRepairComplete, endRepair, enterRepairTerm } from './repair.js';
 import { appendAsLeader, commitQuorumIndex, onAppendReply, onBatchLoaded, replicateAll } from './replication.js';
-import type { EntryBatch } from './run.js';
 import {
   canInstallSnapshot,
   compactLog,
@@ -33,7 +34,6 @@ import {
   onSnapshotSent,
   type RaftSnapshot,
 } from './snapshots.js';
-import { createRaftState, type RaftGroupOptions } from './start.js';
 import {
   becomeFollower,
   clusterTime,

@@ -1,6 +1,6 @@
 /** One Raft group's part in the node's coalesced heartbeats: builds its row, and handles rows and replies. */
 import { advanceCommit } from './entries.js';
-import { onLeaderContact } from './following.js';
+import { onLeaderContact } from './follower.js';
 import { postponeQuorumCheck } from './leadership.js';
 import { confirmReads, resendForwardedReads } from './reads.js';
 import { retryRepairTarget } from './repair.js';

@@ -1,5 +1,5 @@
 /** A leader's record of one follower: how far the follower's log matches, and which appends are in flight. */
-import { IndexTimeline } from './steps.js';
+import { IndexTimeline } from './index-timeline.js';
 
 interface InFlightAppend {
   readonly last: number;

@@ -1,8 +1,8 @@
 /** The leader's side of replication (Raft paper 5.3, 5.4.2). It writes its own log in parallel (thesis 10.2.1). */
 import { advanceCommit, appendBatch } from './entries.js';
+import { type EntryBatch, encodeEntryBatch } from './entry-batch.js';
 import type { FollowerProgress } from './progress.js';
 import { quorumValue } from './quorum.js';
-import { type EntryBatch, encodeEntryBatch } from './run.js';
 import { activeConfiguration, becomeFollower, clusterTime, configurationOf, type RaftState, send } from './state.js';
 import { type AppendReply, CONFIGURATION_ENTRY, invariant, type NodeId, type Proposal } from './types.js';
 

@@ -1,9 +1,10 @@
 /** The state of one Raft replica, and the basic transitions that the whole consensus core shares. */
-import type { LogStart, RaftLog } from './log.js';
+
+import type { EntryBatch } from './entry-batch.js';
+import type { IndexTimeline } from './index-timeline.js';
 import type { FollowerProgress } from './progress.js';
 import { allMembers, isVoter } from './quorum.js';
-import type { EntryBatch } from './run.js';
-import type { IndexTimeline } from './steps.js';
+import type { LogStart, RaftLog } from './raft-log.js';
 import {
   type Configuration,
   type GroupId,

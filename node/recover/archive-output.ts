@@ -10,7 +10,7 @@ import { isBackup } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
-import { usageError } from '../startup/own-identity.js';
+import { usageError } from '../startup/load-identity.js';
 
 const MAGIC_PROBE_BYTES = 16;
 

@@ -1,4 +1,6 @@
 /** Reads the file chunks of a stopped node. Unlike `ChunkStore`, it never repairs or removes a pack. */
+
+import { ChunkIndex } from '../files/chunk-index.js';
 import { type ChunkHash, matchesChunkHash } from '../files/chunks.js';
 import {
   decodePackHeader,
@@ -9,7 +11,6 @@ import {
   packHeaderLength,
 } from '../files/pack.js';
 import { PackFiles } from '../files/pack-files.js';
-import { ChunkIndex } from '../files/places.js';
 import { fromCallback } from '../startup/join.js';
 import { readOnlyFiles } from './read-only-files.js';
 

@@ -4,10 +4,10 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
-import { usageError } from '../startup/own-identity.js';
-import { createRealEnvironment } from '../world-real.js';
+import { usageError } from '../startup/load-identity.js';
+import { createRealEnvironment } from '../startup/real-environment.js';
 import { ArchiveOutput } from './archive-output.js';
-import { ClusterRecovery, type ReplayedGroup } from './recovery.js';
+import { ClusterRecovery, type ReplayedGroup } from './cluster-recovery.js';
 import { trialRestore } from './trial-restore.js';
 
 const EXIT_FAILED = 1;

@@ -1,10 +1,10 @@
 /** Validates the data directories that an operator has passed to `concord-node recover`. */
 import { statSync } from 'node:fs';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
+import type { FileError } from '../environment/environment.js';
 import { fromCallback } from '../startup/join.js';
-import { usageError } from '../startup/own-identity.js';
+import { usageError } from '../startup/load-identity.js';
 import { type Identity, readIdentity } from '../storage/identity.js';
-import type { FileError } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
 import { isDataLossError } from './survivor.js';
 

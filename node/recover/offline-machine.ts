@@ -2,18 +2,18 @@
 import { decode } from '../../protocol/encoding/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { restoreCheckpoint } from '../checkpoints/restore.js';
+import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
+import { ReadBudget } from '../engine/tables/read-cache.js';
+import { Tables } from '../engine/tables/tables.js';
+import type { Environment } from '../environment/environment.js';
+import { rowsAfter, type StateStore } from '../environment/state-store.js';
 import { type GroupRowSource, GroupRows } from '../groups/group-rows.js';
-import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';
-import { keyPrefixOf } from '../services/cut.js';
-import type { GroupMachine } from '../services/group-machine.js';
-import { createCoordinationMachine, createShardMachine } from '../services/machines.js';
-import { MESSAGES_TABLE, MessageStore } from '../services/messages/messages.js';
-import { ReadBudget } from '../services/read-cache.js';
-import { Tables } from '../services/tables.js';
+import { VALUES_TABLE, ValueStore } from '../services/cache/key-store.js';
+import { MESSAGES_TABLE, MessageStore } from '../services/messages/message-store.js';
 import { fromCallback } from '../startup/join.js';
-import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
-import { rowsAfter, type StateStore } from '../world/state-store.js';
-import type { Environment } from '../world/world.js';
+import { createCoordinationMachine, createShardMachine } from '../state-machine/create-machines.js';
+import type { GroupMachine } from '../state-machine/group-machine.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
 /** The size limit of each cache: rows of paged tables, message bodies, and values of keys. */
 const CACHE_BYTES = 8 << 20;

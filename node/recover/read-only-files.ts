@@ -3,8 +3,8 @@
  * on this file system it reaches the same result without modifying the data directory.
  */
 import fs from 'node:fs';
-import { fileFromDescriptor, realFileSystem } from '../world/real-files.js';
-import type { Callback, File, FileSystem } from '../world/world.js';
+import type { Callback, File, FileSystem } from '../environment/environment.js';
+import { fileFromDescriptor, realFileSystem } from '../environment/real-file-system.js';
 
 const discardChange = (done: Callback): void => void setImmediate(() => done(null));
 

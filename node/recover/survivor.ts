@@ -2,22 +2,22 @@
 import { constants } from 'node:fs';
 import { chmod, copyFile, mkdir, readdir, rm } from 'node:fs/promises';
 import { allGroupNames } from '../../protocol/schema/routing.js';
-import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
+import { ROWS_VERSION } from '../engine/tables/row-store.js';
+import type { Environment, FileError } from '../environment/environment.js';
+import type { StateStore } from '../environment/state-store.js';
+import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/create-raft-group.js';
 import type { Configuration } from '../raft/types.js';
-import { ROWS_VERSION } from '../services/part.js';
 import { fromCallback, fromCallbackNonNull } from '../startup/join.js';
-import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-head.js';
+import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { StorageError } from '../storage/errors.js';
 import type { Identity } from '../storage/identity.js';
 import { DATA_FILE } from '../storage/lmdb.js';
 import { inspectStore } from '../storage/lmdb-store.js';
-import { decodeRecord, type LogLocation, RECORD_KIND } from '../storage/record.js';
-import { type LogRecovery, recoverLog } from '../storage/recover.js';
-import type { RecoveredBatch, RecoveredGroups } from '../storage/replay.js';
+import { decodeRecord, type LogLocation, RECORD_KIND } from '../storage/log-format.js';
+import { type LogRecovery, recoverLog } from '../storage/log-recovery.js';
+import type { RecoveredBatch, RecoveredGroups } from '../storage/log-replay.js';
 import { parseSegmentName, segmentPath } from '../storage/segment.js';
 import { SegmentFiles } from '../storage/segment-files.js';
-import type { StateStore } from '../world/state-store.js';
-import type { Environment, FileError } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
 
 /** No checkpoint uses this key space, so inspecting it only tests whether the state store opens. */

@@ -4,14 +4,14 @@ import { readChunks } from '../../protocol/backup/backup-chunks.js';
 import type { BackupContents } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { listFileRoots } from '../checkpoints/backups.js';
+import { listFileRoots } from '../checkpoints/backup-exporter.js';
+import type { Environment } from '../environment/environment.js';
+import type { StateStore } from '../environment/state-store.js';
 import { errorText } from '../replicas/stop.js';
 import { hashToString } from '../services/files/rows.js';
 import { fromCallbackNonNull } from '../startup/join.js';
 import { restoreBackup } from '../startup/restore-backup.js';
-import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-head.js';
-import type { StateStore } from '../world/state-store.js';
-import type { Environment } from '../world/world.js';
+import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { ChunkReader } from './chunk-reader.js';
 import { OfflineMachine } from './offline-machine.js';
 

@@ -3,8 +3,8 @@
 import { clipText } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ReplicaStop } from '../../protocol/schema/node-state.js';
+import type { LogPosition } from '../engine/service.js';
 import { InvariantError } from '../raft/types.js';
-import type { LogPosition } from '../services/machine.js';
 import { StorageError } from '../storage/errors.js';
 
 /** Exception messages are truncated to this length in status and errors. The node's log has the full text. */

@@ -2,10 +2,10 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { formatRequirement } from '../../protocol/schema/primitives/permissions.js';
 import { hashSecret, parseSecret } from '../../protocol/secrets/secret.js';
+import { findMissingPermission } from '../engine/permissions.js';
 import type { Groups } from '../groups/groups.js';
 import type { Login, RequestDescription } from '../network/client.js';
-import type { SessionService } from '../services/sessions.js';
-import { findMissingPermission } from '../services/users/rights.js';
+import type { SessionService } from '../services/sessions/sessions.js';
 import type { User, UserService } from '../services/users/users.js';
 
 /** The users and sessions of group `c`, as far as this node has applied its log. */

@@ -10,7 +10,7 @@ import {
 import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import type { Message, MessageOf } from '../../protocol/wire/messages.js';
-import { requiredAccessOf } from './needs.js';
+import { requiredAccessOf } from './required-permissions.js';
 
 /** An audited request. The text fields have the same meaning as in `AuditLine`. */
 export interface AuditAction {

@@ -8,9 +8,9 @@ import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { Message } from '../../protocol/wire/messages.js';
 import { type Client, observeResponse } from '../network/client.js';
-import { hostOf } from '../network/peers.js';
+import { hostOf } from '../network/peer-links.js';
 import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';
-import { LogRateLimiter } from './line-limiter.js';
+import { LogRateLimiter } from './log-rate-limiter.js';
 import { rejectionCodeOf } from './rejection.js';
 
 /** The fields of an audit log line. All are always present. */

@@ -2,7 +2,7 @@
 import { bytes, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { HASH_BYTES } from '../../protocol/schema/services/files.js';
-import type { BackupExporter } from '../checkpoints/backups.js';
+import type { BackupExporter } from '../checkpoints/backup-exporter.js';
 import type { NodeFiles } from '../files/node-files.js';
 import { type ReplicaSource, type Respond, requireLeader } from './admin.js';
 

@@ -5,7 +5,7 @@
 
 import { text } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { NodeCertificate } from '../world/world.js';
+import type { NodeCertificate } from '../environment/environment.js';
 import type { Respond } from './admin.js';
 
 /** Maximum length of one PEM file, about ten times that of a chain of ten certificates. */

@@ -2,9 +2,9 @@
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
+import { RULES_V4 } from '../engine/rules.js';
 import type { Replica } from '../replicas/replica.js';
 import { QueueService } from '../services/queues/queues.js';
-import { RULES_V4 } from '../services/rules.js';
 
 /** Returns the reason to reject the command, or undefined if it can be proposed. */
 export function findCronProblem(

@@ -3,10 +3,10 @@ import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
-import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, sendFailure } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
+import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import { withLeader } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
 

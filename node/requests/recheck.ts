@@ -12,7 +12,7 @@ import type { Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
 import type { Network } from '../network/network.js';
 import { type AccessState, accessStateOf, checkLogin, checkPermissions } from './access.js';
-import { requiredAccessOf } from './needs.js';
+import { requiredAccessOf } from './required-permissions.js';
 
 /**
  * Delay before closing a connection whose user or secret was removed; new requests are rejected. The client can still

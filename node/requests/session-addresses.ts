@@ -1,7 +1,7 @@
 /** The last known client address of each session. Not replicated: a new leader learns them from the keepalives. */
 import { decode } from '../../protocol/encoding/codec.js';
 import { type Client, observeResponse } from '../network/client.js';
-import type { SessionsProvider } from '../services/sessions.js';
+import type { SessionsProvider } from '../services/sessions/sessions.js';
 
 /** Number of addresses of ended sessions that are tolerated, in addition to one per open session. */
 const STALE_ADDRESSES_MAX = 64;

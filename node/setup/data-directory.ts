@@ -2,12 +2,12 @@
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
+import { realFileSystem } from '../environment/real-file-system.js';
 import { fromCallback } from '../startup/join.js';
-import { usageError } from '../startup/own-identity.js';
+import { usageError } from '../startup/load-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
-import { realFileSystem } from '../world/real-files.js';
-import type { FileOwner } from './files.js';
+import type { FileOwner } from './config-files.js';
 
 /** Matches the directories that hold a node's state, including quarantined ones. */
 const STATE_DIRECTORIES = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;

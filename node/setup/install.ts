@@ -3,19 +3,19 @@ import { accessSync, constants, existsSync, mkdirSync, statSync } from 'node:fs'
 import { dirname, resolve } from 'node:path';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
-import type { NodeConfig } from '../config.js';
+import type { NodeConfig } from '../config/config.js';
 import { clusterName } from '../network/bootstrap.js';
 import { fromCallback } from '../startup/join.js';
-import { type LoadedIdentity, loadIdentity, persistIdentity, usageError } from '../startup/own-identity.js';
+import { type LoadedIdentity, loadIdentity, persistIdentity, usageError } from '../startup/load-identity.js';
+import { createRealEnvironment } from '../startup/real-environment.js';
 import { describeRestore, restoreBackup } from '../startup/restore-backup.js';
 import type { Identity } from '../storage/identity.js';
-import { createRealEnvironment } from '../world-real.js';
+import { writeNodeFiles } from './config-files.js';
 import { checkStopped, checkUnused, chownData, readStoredIdentity } from './data-directory.js';
-import { writeNodeFiles } from './files.js';
 import { findUser, requireUser } from './operator.js';
 import type { SetupPlan } from './plan.js';
 import { type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
-import { createServiceUser, hasSystemd, nearestExistingPath, SERVICE_USER, UNIT_FILE } from './service.js';
+import { createServiceUser, hasSystemd, nearestExistingPath, SERVICE_USER, UNIT_FILE } from './systemd-service.js';
 
 /** `from` is the backup file to restore, or `-` for standard input. @throws ConcordError */
 export async function install({ config, settings, certificate }: SetupPlan, from: string | undefined): Promise<void> {

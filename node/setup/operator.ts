@@ -6,7 +6,7 @@ import { isMap, parseDocument } from 'yaml';
 import { addSecret } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { generateSecret, parseSecretList, type Secret } from '../../protocol/secrets/secret.js';
-import { usageError } from '../startup/own-identity.js';
+import { usageError } from '../startup/load-identity.js';
 
 const USER_NAME_LENGTH_MAX = 64;
 

@@ -1,6 +1,6 @@
 /** Parses the command line of `concord-node setup`. */
 import { Command } from 'commander';
-import { usageError } from '../startup/own-identity.js';
+import { usageError } from '../startup/load-identity.js';
 
 export const DEFAULT_PORT = 7101;
 export const DEFAULT_DATA = '/var/lib/concord';

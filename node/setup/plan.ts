@@ -12,11 +12,11 @@ import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { checkCredentials } from '../../protocol/tls/self-check.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
-import type { JoinGrant } from '../requests/invited.js';
-import { INVITED_COMMAND } from '../requests/needs.js';
-import { usageError } from '../startup/own-identity.js';
-import { CERTIFICATE_DIRECTORY, type NodeSettings } from './files.js';
+import { type NodeConfig, readConfig, readHostEnvironment } from '../config/config.js';
+import type { JoinGrant } from '../requests/invitation.js';
+import { INVITED_COMMAND } from '../requests/required-permissions.js';
+import { usageError } from '../startup/load-identity.js';
+import { CERTIFICATE_DIRECTORY, type NodeSettings } from './config-files.js';
 import { DEFAULT_DATA, DEFAULT_PORT, type SetupOptions, toNodeFlags } from './options.js';
 
 const JOIN_TIMEOUT_MS = 20_000;

@@ -7,9 +7,9 @@ import { dirname, join } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
+import { CERTIFICATE_DIRECTORY, replaceFile } from './config-files.js';
 import { checkStopped, clearData } from './data-directory.js';
-import { CERTIFICATE_DIRECTORY, replaceFile } from './files.js';
-import { removeService, removeServiceUser } from './service.js';
+import { removeService, removeServiceUser } from './systemd-service.js';
 
 const RECORD_FILE = join(dirname(NODE_CONFIG_FILE), 'setup.json');
 

@@ -9,15 +9,15 @@ import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
-import { usageError } from '../startup/own-identity.js';
+import { type NodeConfig, readConfig, readHostEnvironment } from '../config/config.js';
+import { usageError } from '../startup/load-identity.js';
+import { isSetUp, isWrittenBySetup } from './config-files.js';
 import { checkStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
-import { isSetUp, isWrittenBySetup } from './files.js';
 import { invokingUser, removeOperatorSecret } from './operator.js';
 import { DEFAULT_DATA, parseCommand } from './options.js';
 import { validateOptions } from './plan.js';
 import { readSetupRecord, undoSetup } from './record.js';
-import { hasSystemd } from './service.js';
+import { hasSystemd } from './systemd-service.js';
 
 const MEMBERSHIP_TIMEOUT_MS = 5000;
 

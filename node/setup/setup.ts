@@ -22,19 +22,19 @@ import { REPLICAS_DEFAULT } from '../../protocol/schema/primitives/replication.j
 import { decodeAsciiText } from '../../protocol/secrets/secret-text.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { type NodeConfig, readHostEnvironment, resolveConfig } from '../config.js';
+import { type NodeConfig, readHostEnvironment, resolveConfig } from '../config/config.js';
 import { isComplete } from '../network/bootstrap.js';
-import { readCertificates } from '../startup/certificate-files.js';
-import { checkBootstrap, lostDataError } from '../startup/founding.js';
-import { usageError } from '../startup/own-identity.js';
+import { checkBootstrap, lostDataError } from '../startup/bootstrap-guard.js';
+import { readCertificates } from '../startup/certificate-reloader.js';
+import { usageError } from '../startup/load-identity.js';
+import { isSetUp, isWrittenBySetup } from './config-files.js';
 import { checkStopped, readStoredIdentity } from './data-directory.js';
-import { isSetUp, isWrittenBySetup } from './files.js';
 import { install } from './install.js';
 import { checkOperator, createOperator, invokingUser } from './operator.js';
 import { parseSetupOptions, SETTING_OPTIONS, type SetupOptions } from './options.js';
 import { planFirstNode, planJoiningNode, validateOptions } from './plan.js';
 import { readSetupRecord, type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
-import { hasSystemd, planService, SERVICE_NAME, startService, UNIT_FILE, writeUnit } from './service.js';
+import { hasSystemd, planService, SERVICE_NAME, startService, UNIT_FILE, writeUnit } from './systemd-service.js';
 
 /** Maximum wait for the node's first response. The node may have to read its log first. */
 const START_TIMEOUT_MS = 60_000;

@@ -1,8 +1,8 @@
 /** Explains the placement of a queue or key, step by step from its name to its nodes. */
 import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
 import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/schema/shards.js';
+import { createHashRing, nodesAfter } from './hash-ring.js';
 import type { ShardPlacement } from './plan.js';
-import { createHashRing, nodesAfter } from './ring.js';
 
 /** Why a node was chosen, or skipped in favour of a later node on the hash ring. */
 export interface NodeVerdict {

@@ -6,7 +6,7 @@
 import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
 import { shardGroupName } from '../../protocol/schema/shards.js';
 import { assignReplicas, hasZoneChoice, type NodeOption, type ZoneLimit, zoneLimitOf } from './assignment.js';
-import { createHashRing, type HashRing, nodesAfter, ringPositionOf } from './ring.js';
+import { createHashRing, type HashRing, nodesAfter, ringPositionOf } from './hash-ring.js';
 
 export interface ShardPlacement {
   /** Node IDs. In a plan they are sorted and unique. */

@@ -1,7 +1,7 @@
 /** Splits state store rows into snapshot chunks and reassembles them. A row can span several chunks. */
 
-import { completeRowsLength, RowPacker, rowLengthAt } from '../world/packed-rows.js';
-import type { RowReader } from '../world/state-store.js';
+import { completeRowsLength, RowPacker, rowLengthAt } from '../environment/packed-rows.js';
+import type { RowReader } from '../environment/state-store.js';
 
 const CHUNK_BYTES = 128 << 10;
 

@@ -4,14 +4,14 @@
  * the old state and a key space to drop. A crash after it leaves the complete new state.
  */
 import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/wire/messages.js';
+import type { Callback } from '../environment/environment.js';
+import type { StateStore, StoreTransaction } from '../environment/state-store.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import {
   type CheckpointMetadata,
   decodeCheckpointMetadata,
   encodeCheckpointMetadata,
-} from '../storage/checkpoint-head.js';
-import type { StateStore, StoreTransaction } from '../world/state-store.js';
-import type { Callback } from '../world/world.js';
+} from '../storage/checkpoint-metadata.js';
 import { RowAssembler } from './chunks.js';
 import { REBUILD_TERM } from './sender.js';
 

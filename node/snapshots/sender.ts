@@ -4,9 +4,9 @@
  * restart, the transfer starts again from the beginning.
  */
 import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/wire/messages.js';
+import type { StateStore } from '../environment/state-store.js';
 import type { GroupId, NodeId } from '../raft/types.js';
-import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
-import type { StateStore } from '../world/state-store.js';
+import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { SnapshotChunker } from './chunks.js';
 
 /** The term in a snapshot offer that responds to a `rebuild_request`. The sender need not be the leader. */

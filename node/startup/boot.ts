@@ -3,17 +3,17 @@ import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Damage } from '../../protocol/schema/node-state.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
+import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
+import type { Callback, Environment, FileError } from '../environment/environment.js';
 import { isComplete } from '../network/bootstrap.js';
-import { Node } from '../node.js';
-import type { NodeHandlers, NodeOptions } from '../node-options.js';
+import { Node } from '../server/node.js';
+import { bootIdsAfterRollback } from '../storage/boot-ids.js';
+import type { StoreOpenAttempt } from '../storage/crash-guard.js';
 import { OlderCopyError } from '../storage/errors.js';
 import { type Identity, readIdentity, writeIdentity } from '../storage/identity.js';
-import type { StoreOpenAttempt } from '../storage/opening-guard.js';
-import { bootIdsAfterRollback } from '../storage/starts.js';
-import type { Callback, Environment, FileError } from '../world/world.js';
-import { IdentityWriter } from './identity-keeper.js';
+import { IdentityWriter } from './identity-writer.js';
+import { type LoadedIdentity, loadIdentity, startError } from './load-identity.js';
 import { openData } from './open-data.js';
-import { type LoadedIdentity, loadIdentity, startError } from './own-identity.js';
 
 export interface BootOptions extends Omit<NodeOptions, 'identity' | 'initialMembers'> {
   readonly cluster: string;

@@ -8,10 +8,10 @@ import { connect } from '../../protocol/client/index.js';
 import { FieldError } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
+import type { Environment } from '../environment/environment.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
-import type { Environment } from '../world/world.js';
-import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentity } from './own-identity.js';
+import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentity } from './load-identity.js';
 
 /** The cluster may be busy with an election or another membership change, so the timeout is long. */
 const JOIN_TIMEOUT_MS = 60_000;

@@ -5,18 +5,18 @@
  */
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
+import { ROWS_VERSION } from '../engine/tables/row-store.js';
+import { numberRow, type RowCodec } from '../engine/tables/stored-table.js';
+import { type KeyCodec, numberKey, stringKey } from '../engine/tables/table-keys.js';
 import { KEY_ROW, VERSION_ROW } from '../services/cache/rows.js';
 import { CLUSTER_INFO_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
 import { PLACEMENT_ROW } from '../services/cluster/placements.js';
-import { keyPrefixOf } from '../services/cut.js';
 import { FILE_ROW } from '../services/files/rows.js';
-import { type KeyCodec, numberKey, stringKey } from '../services/keys.js';
-import { LOCK_ROW } from '../services/locks/tables.js';
-import { ROWS_VERSION } from '../services/part.js';
-import { SESSION_ROW } from '../services/sessions.js';
-import { numberRow, type RowCodec } from '../services/stored-table.js';
-import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
+import { LOCK_ROW } from '../services/locks/row-formats.js';
+import { SESSION_ROW } from '../services/sessions/sessions.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
 /** How far log indexes and counters jump. At 50,000 per second, the old cluster would need about 250 days. */
 export const RESTORE_JUMP = 2 ** 40;

@@ -5,18 +5,18 @@
 import { basename } from 'node:path';
 import type { Damage } from '../../protocol/schema/node-state.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
-import { describeEntryBatch, type RecoveredEntryBatch, type RecoveredStorage } from '../groups/group-core.js';
-import { readCheckpointMetadata } from '../storage/checkpoint-head.js';
+import type { Callback, Environment, FileError } from '../environment/environment.js';
+import type { StateStore } from '../environment/state-store.js';
+import { describeEntryBatch, type RecoveredEntryBatch, type RecoveredStorage } from '../groups/create-raft-group.js';
+import { readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import { beginOpenAttempt, type StoreOpenAttempt } from '../storage/crash-guard.js';
+import { quarantineDirectory } from '../storage/durable-directory.js';
 import { StorageError } from '../storage/errors.js';
-import { quarantineDirectory } from '../storage/folder.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
-import { type OpenedLog, openLog } from '../storage/log.js';
-import { beginOpenAttempt, type StoreOpenAttempt } from '../storage/opening-guard.js';
 import { parseSegmentName } from '../storage/segment.js';
-import type { StateStore } from '../world/state-store.js';
-import type { Callback, Environment, FileError } from '../world/world.js';
-import { type LoadedIdentity, persistIdentity } from './own-identity.js';
-import { undoQuarantine } from './reinstate.js';
+import { type OpenedLog, openLog } from '../storage/write-ahead-log.js';
+import { type LoadedIdentity, persistIdentity } from './load-identity.js';
+import { undoQuarantine } from './undo-quarantine.js';
 
 export interface OpenDataOptions {
   /** The node's data directory. */

@@ -8,11 +8,11 @@ import { listMembers } from '../../protocol/client/admin/listings.js';
 import { connect } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
-import type { NodeConfig } from '../config.js';
+import type { NodeConfig } from '../config/config.js';
+import type { Environment } from '../environment/environment.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
-import type { Environment } from '../world/world.js';
-import { lostDataError } from './founding.js';
+import { lostDataError } from './bootstrap-guard.js';
 import { fromCallback } from './join.js';
 
 /** Timeout for each step of querying the members. It delays the very first start, when no cluster exists yet. */

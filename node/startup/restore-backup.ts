@@ -11,25 +11,26 @@ import { bytes, text, tuple } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
+import { stringKey } from '../engine/tables/table-keys.js';
+import type { Environment } from '../environment/environment.js';
+import { forEachPackedRow, RowPacker } from '../environment/packed-rows.js';
+import type { StateStore } from '../environment/state-store.js';
 import { ChunkStore } from '../files/chunk-store.js';
 import { hashChunk } from '../files/chunks.js';
-import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
+import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/create-raft-group.js';
 import { Bootstrap } from '../network/bootstrap.js';
-import { keyPrefixOf } from '../services/cut.js';
-import { stringKey } from '../services/keys.js';
 import { RowAssembler } from '../snapshots/chunks.js';
 import {
   type CheckpointMetadata,
   decodeCheckpointMetadata,
   encodeCheckpointMetadata,
-} from '../storage/checkpoint-head.js';
+} from '../storage/checkpoint-metadata.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../storage/identity.js';
-import { type OpenedLog, openLog } from '../storage/log.js';
-import { forEachPackedRow, RowPacker } from '../world/packed-rows.js';
-import type { StateStore } from '../world/state-store.js';
-import type { Environment } from '../world/world.js';
+import { type OpenedLog, openLog } from '../storage/write-ahead-log.js';
 import { BackupSource } from './backup-source.js';
 import { fromCallback, fromCallbackNonNull } from './join.js';
+import { generateIncarnation, startError } from './load-identity.js';
 import {
   createRowTransform,
   type EncodedRow,
@@ -39,7 +40,6 @@ import {
   newCheckpointMetadata,
   RESTORE_JUMP,
 } from './new-cluster.js';
-import { generateIncarnation, startError } from './own-identity.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
 
 const TRANSACTION_BYTES = 4 << 20;

@@ -2,10 +2,11 @@
  * Marks a data directory while a restore writes to it. The marker is in the log directory, because a node does not
  * start on a log without an identity. An interrupted restore is therefore never used, and the next restore discards it.
  */
-import { makeDurableDirectory } from '../storage/folder.js';
-import type { File, FileSystem } from '../world/world.js';
+
+import type { File, FileSystem } from '../environment/environment.js';
+import { makeDurableDirectory } from '../storage/durable-directory.js';
 import { fromCallback } from './join.js';
-import { startError } from './own-identity.js';
+import { startError } from './load-identity.js';
 
 const RESTORE_MARKER = 'restore-in-progress';
 const DATA_SUBDIRECTORIES = ['base', 'files', 'log'];

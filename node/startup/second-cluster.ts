@@ -8,11 +8,11 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { Network, SocketHandlers } from '../../protocol/platform/env.js';
 import { parseHello } from '../../protocol/wire/handshake.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
-import type { NodeConfig } from '../config.js';
+import type { NodeConfig } from '../config/config.js';
+import type { Environment } from '../environment/environment.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Identity } from '../storage/identity.js';
-import type { Environment } from '../world/world.js';
-import { lostDataError } from './founding.js';
+import { lostDataError } from './bootstrap-guard.js';
 
 /** After this time the new cluster may hold important data, so the node only rejects its former peers. */
 const DETECTION_WINDOW_MS = 60_000;

@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import { resolve } from 'node:path';
 import { DATA_FILE } from './lmdb.js';
-import { LOCK_BYTES, LOCK_FILE } from './lmdb-file.js';
+import { LOCK_BYTES, LOCK_FILE } from './lmdb-preflight.js';
 
 /** The Linux statfs types of btrfs, ZFS and bcachefs. */
 const COPY_ON_WRITE_TYPES: ReadonlySet<number> = new Set([0x9123683e, 0x2fc12fc1, 0xca451a4e]);

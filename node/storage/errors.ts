@@ -1,5 +1,5 @@
 /** Errors that Concord itself detects in a node's stored data, as opposed to operating system errors. */
-import type { FileError } from '../world/world.js';
+import type { FileError } from '../environment/environment.js';
 
 /** ROT: the data is corrupt or missing. FORMAT: the data has a format version that this release cannot read. */
 export type StorageErrorCode = 'ROT' | 'FORMAT';

@@ -3,10 +3,10 @@ import { crc32 } from 'node:zlib';
 import { type Field, FieldError, flag, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { SKIPPED_ENTRIES_MAX } from '../../protocol/wire/messages.js';
-import { runInSeries } from '../world/done.js';
-import type { Callback, FileSystem } from '../world/world.js';
+import { runInSeries } from '../environment/callbacks.js';
+import type { Callback, FileSystem } from '../environment/environment.js';
+import { BOOT_IDS_MAX } from './boot-ids.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
-import { BOOT_IDS_MAX } from './starts.js';
 
 export interface Identity {
   readonly cluster: string;

@@ -2,6 +2,7 @@
 
 import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import type { Callback, FileError, FileSystem } from '../environment/environment.js';
 import type {
   RowReader,
   StateStore,
@@ -9,14 +10,12 @@ import type {
   StoredMetadata,
   StoredRow,
   StoreTransaction,
-} from '../world/state-store.js';
-import type { Callback, FileError, FileSystem } from '../world/world.js';
+} from '../environment/state-store.js';
 import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
+import { makeDurableDirectory, quarantineDirectory } from './durable-directory.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
-import { makeDurableDirectory, quarantineDirectory } from './folder.js';
 import { DATA_FILE, isPanic, type Lmdb, openLmdb, SharedReadTransaction, toFileError, toStoreFailure } from './lmdb.js';
-import { prepareLmdbFiles } from './lmdb-file.js';
-import type { SpaceRows } from './store-orders.js';
+import { prepareLmdbFiles } from './lmdb-preflight.js';
 import {
   addChecksum,
   FORMAT_KEY,
@@ -29,8 +28,9 @@ import {
   spaceOfRowKey,
   stripRowPrefix,
   verifyChecksum,
-} from './store-rows.js';
+} from './store-format.js';
 import { StoreWriter } from './store-writer.js';
+import type { SpaceRows } from './writer-messages.js';
 
 /** The real state stores. `files` creates and syncs their directories. `detectCopyOnWrite` is for tests. */
 export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOnWrite): StateStoreProvider {

@@ -13,8 +13,8 @@ import { randomBytes } from 'node:crypto';
 import fs, { statSync } from 'node:fs';
 import os from 'node:os';
 import { open, type RootDatabase } from 'lmdb';
-import { fileError } from '../world/done.js';
-import type { FileError } from '../world/world.js';
+import { fileError } from '../environment/callbacks.js';
+import type { FileError } from '../environment/environment.js';
 import { StorageError } from './errors.js';
 
 export type Lmdb = RootDatabase<Buffer, Buffer>;

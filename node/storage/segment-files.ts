@@ -1,5 +1,5 @@
 /** An LRU cache of open numbered files, such as log segments: the file being written and a few recently read. */
-import type { Callback, File, FileError, FileSystem } from '../world/world.js';
+import type { Callback, File, FileError, FileSystem } from '../environment/environment.js';
 import { segmentPath } from './segment.js';
 
 /** Idle files are closed while more than this many files are open. */

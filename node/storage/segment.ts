@@ -8,10 +8,10 @@
  */
 import { crc32 } from 'node:zlib';
 import type { Scheduler } from '../../protocol/platform/env.js';
-import { fileError } from '../world/done.js';
-import type { Callback, File, FileSystem } from '../world/world.js';
+import { fileError } from '../environment/callbacks.js';
+import type { Callback, File, FileSystem } from '../environment/environment.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
-import { SECTOR_BYTES, zeros } from './record.js';
+import { SECTOR_BYTES, zeros } from './log-format.js';
 
 /** An open log segment. A write to its file is durable when it completes. */
 export interface Segment {

@@ -1,5 +1,5 @@
 /** A child process that reads a whole state store, because a corrupt one can crash its reader. Exits 0 if intact. */
-import { realFileSystem } from '../world/real-files.js';
+import { realFileSystem } from '../environment/real-file-system.js';
 import { createLmdbStores } from './lmdb-store.js';
 
 const READ_BATCH_BYTES = 1 << 20;

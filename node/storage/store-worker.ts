@@ -1,8 +1,8 @@
 /** The state store's only writer thread. It runs the main thread's requests, one transaction at a time. */
 import { closeSync, fdatasyncSync, openSync, statfsSync } from 'node:fs';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { forEachPackedRow } from '../world/packed-rows.js';
-import { isOutOfSpace } from '../world/world.js';
+import { isOutOfSpace } from '../environment/environment.js';
+import { forEachPackedRow } from '../environment/packed-rows.js';
 import {
   DATA_FILE,
   databaseSize,
@@ -13,6 +13,7 @@ import {
   type StoreFailure,
   toStoreFailure,
 } from './lmdb.js';
+import { addChecksum, checksummedLength, metadataKey, rowKey, rowRangeAfter } from './store-format.js';
 import {
   buffersOf,
   lowerThreadPriority,
@@ -20,8 +21,7 @@ import {
   WRITER_STATE,
   type WriterReport,
   type WriterRequest,
-} from './store-orders.js';
-import { addChecksum, checksummedLength, metadataKey, rowKey, rowRangeAfter } from './store-rows.js';
+} from './writer-messages.js';
 
 type WriteJob = Exclude<WriterRequest, { readonly order: 'close' | 'reopen' }>;
 

@@ -3,10 +3,10 @@
  * nodes write nothing for a long time, and starting a thread takes a fifth of a node's startup time.
  */
 import { Worker } from 'node:worker_threads';
-import type { StoredMetadata } from '../world/state-store.js';
-import type { Callback, FileError } from '../world/world.js';
+import type { Callback, FileError } from '../environment/environment.js';
+import type { StoredMetadata } from '../environment/state-store.js';
 import { databaseSize, type StoreFailure, toFileError, toStoreFailure } from './lmdb.js';
-import { RowBufferPool } from './spare-memory.js';
+import { RowBufferPool } from './row-buffer-pool.js';
 import {
   buffersOf,
   type SpaceRows,
@@ -14,7 +14,7 @@ import {
   WRITER_STATE,
   type WriterReport,
   type WriterRequest,
-} from './store-orders.js';
+} from './writer-messages.js';
 
 /** How long an exiting process waits for a transaction to roll back. A sync in progress cannot be interrupted. */
 const EXIT_WAIT_MS_MAX = 10_000;

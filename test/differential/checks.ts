@@ -1,9 +1,9 @@
 /** Invariants of every response and every pair of replicas. Each check throws if its invariant is violated. */
 
 import { inspect, isDeepStrictEqual } from 'node:util';
-import type { GroupMachine } from '../../node/services/group-machine.js';
-import type { Outcome } from '../../node/services/machine.js';
+import type { Outcome } from '../../node/engine/service.js';
 import { QueueService } from '../../node/services/queues/queues.js';
+import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/schema/operations.js';

@@ -1,8 +1,8 @@
 /** The client sessions of a run. They number their commands, check each response, and report successful requests. */
-import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import type { Outcome } from '../../node/services/machine.js';
-import { RULES_V4 } from '../../node/services/rules.js';
+import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
+import { RULES_V4 } from '../../node/engine/rules.js';
+import type { Outcome } from '../../node/engine/service.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import {

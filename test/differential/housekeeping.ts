@@ -1,6 +1,5 @@
 /** Generates the log entries that a leader proposes without a client request. */
 
-import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import {
   encodeBootstrapEntry,
   encodeDigestEntry,
@@ -16,7 +15,8 @@ import {
   encodeTimestampEntry,
   encodeWallPlanEntry,
   type InternalEntry,
-} from '../../node/services/entry.js';
+} from '../../node/engine/log-entries.js';
+import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { QueueService } from '../../node/services/queues/queues.js';
 import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
 import type { SimulatedClients } from './clients.js';

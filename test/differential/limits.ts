@@ -1,10 +1,10 @@
-import { CACHE_LINE_LIMITS } from '../../node/services/cache/lines.js';
-import { FILE_LIMITS } from '../../node/services/files/files.js';
-import { LANE_LIMITS } from '../../node/services/lanes.js';
-import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
-import type { MachineLimits } from '../../node/services/machines.js';
+import { LANE_LIMITS } from '../../node/engine/lanes.js';
+import { CACHE_LINE_LIMITS } from '../../node/services/cache/coherence-service.js';
+import { FILE_LIMITS } from '../../node/services/files/file-service.js';
+import { LOCK_LIMITS } from '../../node/services/locks/model.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { RandomChoices } from './dice.js';
 
 /** Lowers a random subset of the state machines' limits enough for a short run to reach them. */

@@ -2,11 +2,12 @@
  * Two replicas of one Raft group that get the same entries. One only replays them; the other is repeatedly rebuilt from
  * its stored rows.
  */
-import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import type { Outcome } from '../../node/services/machine.js';
-import type { MachineLimits } from '../../node/services/machines.js';
-import { RULES_V3 } from '../../node/services/rules.js';
+
+import { RULES_V3 } from '../../node/engine/rules.js';
+import type { Outcome } from '../../node/engine/service.js';
 import { createRowTransform, initialRows, RESTORE_JUMP } from '../../node/startup/new-cluster.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, formatOutcome, formatValue } from './checks.js';
 import { TestReplica } from './replica.js';

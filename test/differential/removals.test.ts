@@ -1,6 +1,6 @@
 /** Random sequences rarely remove an in-flight job of a message group, so this test removes one between steps. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../node/services/rules.js';
+import { RULES_V4 } from '../../node/engine/rules.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';

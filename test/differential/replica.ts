@@ -1,19 +1,20 @@
 /** The state machine of one Raft group on an in-memory state store, wired up as in a real node. */
+
+import { RULES_V3 } from '../../node/engine/rules.js';
+import type { LogPosition } from '../../node/engine/service.js';
+import { type CheckpointView, keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { GroupRows } from '../../node/groups/group-rows.js';
-import { VALUES_TABLE, ValueStore } from '../../node/services/cache/entries.js';
-import { type CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
-import type { TableHashes } from '../../node/services/digest.js';
-import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import type { LogPosition } from '../../node/services/machine.js';
+import { VALUES_TABLE, ValueStore } from '../../node/services/cache/key-store.js';
+import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/message-store.js';
 import {
   createCoordinationMachine,
   createShardMachine,
   type MachineLimits,
   ServiceCounts,
-} from '../../node/services/machines.js';
-import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
-import { RULES_V3 } from '../../node/services/rules.js';
-import { Tables } from '../../node/services/tables.js';
+} from '../../node/state-machine/create-machines.js';
+import type { TableHashes } from '../../node/state-machine/digest.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { type Row, RowStore } from './store.js';
 

@@ -1,6 +1,7 @@
 /** Runs one seed of the differential test. A run is determined by its seed and the operation declarations. */
-import { ENTRIES_VERSION } from '../../node/raft/run.js';
-import { RULES_V3 } from '../../node/services/rules.js';
+
+import { RULES_V3 } from '../../node/engine/rules.js';
+import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
 import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { sendBoundaries } from './boundaries.js';

@@ -1,5 +1,5 @@
 /** Generates the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
-import { decodeEntry, type InternalEntry } from '../../node/services/entry.js';
+import { decodeEntry, type InternalEntry } from '../../node/engine/log-entries.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';

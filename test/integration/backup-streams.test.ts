@@ -2,9 +2,9 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { RowPacker } from '../../node/environment/packed-rows.js';
+import { createRealEnvironment } from '../../node/startup/real-environment.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
-import { RowPacker } from '../../node/world/packed-rows.js';
-import { createRealEnvironment } from '../../node/world-real.js';
 import {
   BackupWriter,
   decodeClusterRecord,

@@ -1,5 +1,5 @@
 /** Checks every call of a simulated client: the outcome must be allowed, on time and consistent with the Raft log. */
-import { decodeEntry } from '../../node/services/entry.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';

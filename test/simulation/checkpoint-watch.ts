@@ -3,11 +3,15 @@
  * loads a checkpoint's rows must equal one that applied all entries up to the checkpoint's index.
  */
 
-import type { GroupMachine } from '../../node/services/group-machine.js';
-import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../node/services/machines.js';
-import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
+import type { StoredMetadata } from '../../node/environment/state-store.js';
+import {
+  createCoordinationMachine,
+  createShardMachine,
+  type MachineLimits,
+} from '../../node/state-machine/create-machines.js';
+import type { GroupMachine } from '../../node/state-machine/group-machine.js';
+import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import { StorageError } from '../../node/storage/errors.js';
-import type { StoredMetadata } from '../../node/world/state-store.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { InvariantViolation } from './promise.js';
 import type { CommittedEntry } from './shadow.js';

@@ -2,7 +2,7 @@
  * Tests checkpoints: a restart replays only the entries after the last checkpoint, and older log segments are deleted.
  */
 import { expect } from 'chai';
-import { PAGE_KEY } from '../../node/services/messages/rows.js';
+import { PAGE_KEY } from '../../node/services/messages/row-formats.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import {

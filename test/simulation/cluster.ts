@@ -3,9 +3,9 @@
  * every event.
  */
 
-import type { Node } from '../../node/node.js';
 import { allMembers } from '../../node/raft/quorum.js';
 import type { Replica } from '../../node/replicas/replica.js';
+import type { Node } from '../../node/server/node.js';
 import type { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { connect } from '../../protocol/client/index.js';
 import { createRenewer } from '../../protocol/client/keepalive/renewer.js';

@@ -3,7 +3,7 @@
  * timed event must not fire early, and may fire late only if an entry records that the duration of a cluster outage is
  * unknown.
  */
-import type { DecodedEntry } from '../../node/services/entry.js';
+import type { DecodedEntry } from '../../node/engine/log-entries.js';
 import { InvariantViolation } from './promise.js';
 
 /** Maximum time by which a timed event may fire early, in ms. */

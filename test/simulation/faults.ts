@@ -1,7 +1,7 @@
 /**
  * Faults that tests can inject into a simulated disk: failing calls, slow calls, a full disk and misdirected writes.
  */
-import type { File, FileError, FileSystem } from '../../node/world/world.js';
+import type { File, FileError, FileSystem } from '../../node/environment/environment.js';
 
 /** The name of a file system operation that can be made to fail or be slow. */
 export type DiskOperation = keyof FileSystem | keyof File;

@@ -1,8 +1,8 @@
 /**
  * Checks a Raft group's committed log: no command may execute with a fencing token that is older than one already seen.
  */
-import { decodeEntry } from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { parseFence } from '../../protocol/schema/fence.js';
 import { InvariantViolation } from './promise.js';
 

@@ -4,7 +4,7 @@
  * run through the scheduler.
  */
 
-import type { Callback, File, FileSystem, OpenOptions } from '../../node/world/world.js';
+import type { Callback, File, FileSystem, OpenOptions } from '../../node/environment/environment.js';
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { type DiskCall, DiskFaults, type DiskOperation, SimulatedFileError } from './faults.js';
 import { type DirectoryEntry, SimulatedDirectory } from './folder.js';

@@ -3,9 +3,9 @@
  * term, matching logs and one committed history.
  */
 import { crc32 } from 'node:zlib';
+import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/entry-batch.js';
 import type { RaftGroup } from '../../node/raft/group.js';
 import { allMembers, isQuorum } from '../../node/raft/quorum.js';
-import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
 import type { Configuration } from '../../node/raft/types.js';
 import { InvariantViolation } from './promise.js';
 import type { CommittedEntry } from './shadow.js';

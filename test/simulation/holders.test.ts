@@ -3,7 +3,7 @@
  * revoked.
  */
 import { expect } from 'chai';
-import { isReleasingOwnHold } from '../../node/requests/letting-go.js';
+import { isReleasingOwnHold } from '../../node/requests/hold-release.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';

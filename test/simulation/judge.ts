@@ -3,14 +3,14 @@
  * and every message between nodes. This is cheap because a replica is checked only when it has changed.
  */
 
-import type { Node } from '../../node/node.js';
+import { lastIndexOf } from '../../node/raft/entry-batch.js';
 import type { RaftGroup } from '../../node/raft/group.js';
-import type { LogView } from '../../node/raft/log.js';
 import { allMembers, isQuorum, isVoter } from '../../node/raft/quorum.js';
-import { lastIndexOf } from '../../node/raft/run.js';
+import type { LogView } from '../../node/raft/raft-log.js';
 import type { Configuration } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
-import type { CheckpointMetadata } from '../../node/storage/checkpoint-head.js';
+import type { Node } from '../../node/server/node.js';
+import type { CheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Message } from '../../protocol/wire/messages.js';
 import { GroupHistory, type GroupHistoryContext } from './group-facts.js';
 import { InvariantViolation } from './promise.js';

@@ -2,9 +2,10 @@
  * Checks the committed log of the coordination group: a cache's session may be ended only by that cache, by a cache of
  * the same name, or by its TTL.
  */
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import type { LogPosition } from '../../node/services/machine.js';
-import type { SessionService } from '../../node/services/sessions.js';
+
+import type { LogPosition } from '../../node/engine/service.js';
+import type { SessionService } from '../../node/services/sessions/sessions.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { isCacheClient } from '../../protocol/schema/services/cache.js';
 import { InvariantViolation } from './promise.js';
 

@@ -2,14 +2,15 @@
  * Checks the lock invariants after each committed entry of the coordination group. It reads the holders and waiters
  * from the state machine's tables, and does not depend on the logic that produced them.
  */
-import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import { openLockEvents } from '../../node/services/locks/news.js';
-import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from '../../node/services/locks/rows.js';
+
+import type { LogPosition, Outcome } from '../../node/engine/service.js';
+import type { Table } from '../../node/engine/tables/table.js';
+import type { Tables } from '../../node/engine/tables/tables.js';
+import { openLockEvents } from '../../node/services/locks/lock-events.js';
+import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from '../../node/services/locks/model.js';
 import { LockState } from '../../node/services/locks/state.js';
-import type { LogPosition, Outcome } from '../../node/services/machine.js';
-import type { SessionService } from '../../node/services/sessions.js';
-import type { Table } from '../../node/services/table.js';
-import type { Tables } from '../../node/services/tables.js';
+import type { SessionService } from '../../node/services/sessions/sessions.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { InvariantViolation } from './promise.js';
 
 /** Added to a request's log index so that it sorts after all lock conversions. Greater than any index. */

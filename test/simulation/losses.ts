@@ -2,15 +2,16 @@
  * Finds the cache lines that reverted to their last flushed value because both the owner and the backup replica failed.
  * Only such lines may lose acknowledged writes.
  */
-import { ValueStore } from '../../node/services/cache/entries.js';
+
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import { numberRow } from '../../node/engine/tables/stored-table.js';
+import { numberKey, stringKey } from '../../node/engine/tables/table-keys.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { ValueStore } from '../../node/services/cache/key-store.js';
 import { KEY_ROW, LINE_ROW } from '../../node/services/cache/rows.js';
-import { decodeEntry } from '../../node/services/entry.js';
-import { numberKey, stringKey } from '../../node/services/keys.js';
-import { createShardMachine, ServiceCounts } from '../../node/services/machines.js';
-import { counterOf } from '../../node/services/message-ids.js';
-import { MessageStore } from '../../node/services/messages/messages.js';
-import { numberRow } from '../../node/services/stored-table.js';
-import { Tables } from '../../node/services/tables.js';
+import { counterOf } from '../../node/services/messages/message-ids.js';
+import { MessageStore } from '../../node/services/messages/message-store.js';
+import { createShardMachine, ServiceCounts } from '../../node/state-machine/create-machines.js';
 import type { CommittedEntry } from './shadow.js';
 
 /** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */

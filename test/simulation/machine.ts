@@ -2,12 +2,12 @@
  * The simulated machine of one node. It keeps the disk across process restarts, and tracks the faults injected into it.
  */
 
-import type { Node } from '../../node/node.js';
-import { ENTRIES_VERSION } from '../../node/raft/run.js';
-import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
+import type { Environment, FileError } from '../../node/environment/environment.js';
+import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
+import type { Node } from '../../node/server/node.js';
+import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Identity } from '../../node/storage/identity.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
-import type { Environment, FileError } from '../../node/world/world.js';
 import type { Random } from '../../protocol/platform/env.js';
 import { ALLOWED_ERRORS } from './fair.js';
 import type { SimulatedDisk } from './files.js';

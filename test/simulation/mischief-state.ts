@@ -1,6 +1,7 @@
 /** Faults that affect checkpoints, snapshot transfers and stored data. */
+
+import { encodeTickEntry } from '../../node/engine/log-entries.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeTickEntry } from '../../node/services/entry.js';
 import { SEGMENT_HEADER_BYTES } from '../../node/storage/segment.js';
 import type { SimulatedCluster } from './cluster.js';
 import { blockLinks, type FaultContext, type FaultInjector, linksBetween, noCleanup, pickNode } from './stage.js';

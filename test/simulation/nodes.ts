@@ -4,18 +4,18 @@
 
 import type { CacheSettings } from '../../node/cache/node-cache.js';
 import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import type { FileError } from '../../node/environment/environment.js';
+import type { StoredMetadata } from '../../node/environment/state-store.js';
 import type { FileSettings } from '../../node/files/settings.js';
-import type { Node } from '../../node/node.js';
-import { ENTRIES_VERSION } from '../../node/raft/run.js';
+import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
-import { decodeEntry } from '../../node/services/entry.js';
-import type { MachineLimits } from '../../node/services/machines.js';
+import type { Node } from '../../node/server/node.js';
 import { bootNode } from '../../node/startup/boot.js';
 import { type JoinOptions, join } from '../../node/startup/join.js';
-import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
-import type { StoredMetadata } from '../../node/world/state-store.js';
-import type { FileError } from '../../node/world/world.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
+import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';

@@ -2,7 +2,7 @@
  * Makes a node look like an older release to its peers: it advertises only that release's features, and the simulator
  * fails if a peer sends it a newer entry or message.
  */
-import { decodeEntryBatch, ENTRIES_VERSION, forEachEntry } from '../../node/raft/run.js';
+import { decodeEntryBatch, ENTRIES_VERSION, forEachEntry } from '../../node/raft/entry-batch.js';
 import type { Network, Socket, SocketHandlers } from '../../protocol/platform/env.js';
 import { FrameWriter } from '../../protocol/wire/frame.js';
 import { addMessage, decodeMessage } from '../../protocol/wire/message-codec.js';

@@ -3,10 +3,10 @@
  * the run.
  */
 
-import type { Node } from '../../node/node.js';
-import { StatusFeed, type StatusSink } from '../../node/observe/status.js';
-import { decodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
-import { explainEntry } from '../../node/services/explain.js';
+import { StatusFeed, type StatusSink } from '../../node/monitoring/status-feed.js';
+import { decodeEntryBatch, lastIndexOf } from '../../node/raft/entry-batch.js';
+import type { Node } from '../../node/server/node.js';
+import { explainEntry } from '../../node/state-machine/explain.js';
 import type { NodeStateDelta } from '../../protocol/schema/node-state.js';
 import { routeQueue } from '../../protocol/schema/routing.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';

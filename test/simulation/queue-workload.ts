@@ -1,7 +1,7 @@
 /**
  * Workload that pipelines queue commands and reads, cancels some of them, and checks that the history is linearizable.
  */
-import { decodeEntry } from '../../node/services/entry.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
 import type { Cluster, OperationOptions } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { CallChecker, type CallResult } from './calls.js';

@@ -4,9 +4,10 @@
  * is built from the written rows. It applies all entries since the last view, and must match the original both when it
  * is built and when the next one replaces it.
  */
-import type { CheckpointView } from '../../node/services/cut.js';
-import type { GroupMachine } from '../../node/services/group-machine.js';
-import type { LogPosition } from '../../node/services/machine.js';
+
+import type { LogPosition } from '../../node/engine/service.js';
+import type { CheckpointView } from '../../node/engine/tables/checkpoint-view.js';
+import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { InvariantViolation } from './promise.js';
 
 /** Number of entries before the first comparison. The entry count doubles between comparisons. */

@@ -2,7 +2,7 @@
  * Tests a rolling upgrade: existing features keep working, and new features are enabled once all nodes support them.
  */
 import { expect } from 'chai';
-import { ENTRIES_VERSION } from '../../node/raft/run.js';
+import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, waitForLeader } from './words.js';

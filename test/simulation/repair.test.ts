@@ -4,7 +4,7 @@
  */
 import { basename } from 'node:path';
 import { expect } from 'chai';
-import type { LogLocation } from '../../node/storage/log.js';
+import type { LogLocation } from '../../node/storage/write-ahead-log.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import {

@@ -4,10 +4,11 @@
  * - Liveness: a random majority is healed, and must elect leaders, serve requests and converge.
  * - Recovery: all nodes are healed, the cluster is drained, and the client history must be linearizable.
  */
+
+import { decodeEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
 import { FILE_SETTINGS, fileLimitsFor } from '../../node/files/settings.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { decodeEntry, encodeTickEntry } from '../../node/services/entry.js';
-import type { MachineLimits } from '../../node/services/machines.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import { StorageError } from '../../node/storage/errors.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { DEFAULT_QUEUE, OPERATIONS } from '../../protocol/schema/operations.js';

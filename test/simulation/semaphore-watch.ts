@@ -1,12 +1,13 @@
 /** Checks the permit counts and waiters of all semaphores after each committed entry of the coordination group. */
-import { decodeEntry } from '../../node/services/entry.js';
-import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import type { LogPosition } from '../../node/services/machine.js';
+
+import { readArgument } from '../../node/engine/fast-codec.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import type { LogPosition } from '../../node/engine/service.js';
+import type { Table } from '../../node/engine/tables/table.js';
+import type { Tables } from '../../node/engine/tables/tables.js';
 import { openPermits, openPermitWaiters, openSemaphores } from '../../node/services/semaphores/semaphores.js';
-import type { SessionService } from '../../node/services/sessions.js';
-import type { Table } from '../../node/services/table.js';
-import type { Tables } from '../../node/services/tables.js';
-import { readArgument } from '../../node/services/values.js';
+import type { SessionService } from '../../node/services/sessions/sessions.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { InvariantViolation } from './promise.js';
 

@@ -2,13 +2,17 @@
  * Replays a Raft group's committed log on a fresh state machine, and checks the service invariants after every entry.
  * The final state must equal that of the real replicas.
  */
-import { decodeEntry } from '../../node/services/entry.js';
-import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import type { LogPosition, Outcome } from '../../node/services/machine.js';
-import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../node/services/machines.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import type { LogPosition, Outcome } from '../../node/engine/service.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import type { WaitQueues } from '../../node/engine/wait-queues.js';
 import { openQueueWaiters } from '../../node/services/queues/queues.js';
-import { Tables } from '../../node/services/tables.js';
-import type { WaitQueues } from '../../node/services/waiters.js';
+import {
+  createCoordinationMachine,
+  createShardMachine,
+  type MachineLimits,
+} from '../../node/state-machine/create-machines.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../protocol/schema/routing.js';

@@ -3,16 +3,16 @@
  * complete.
  */
 
-import { addChecksum, rowKey } from '../../node/storage/store-rows.js';
-import { forEachPackedRow } from '../../node/world/packed-rows.js';
+import type { Callback, FileError } from '../../node/environment/environment.js';
+import { forEachPackedRow } from '../../node/environment/packed-rows.js';
 import type {
   RowReader,
   StateStore,
   StoredMetadata,
   StoredRow,
   StoreTransaction,
-} from '../../node/world/state-store.js';
-import type { Callback, FileError } from '../../node/world/world.js';
+} from '../../node/environment/state-store.js';
+import { addChecksum, rowKey } from '../../node/storage/store-format.js';
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { type DiskFaults, SimulatedFileError } from './faults.js';
 import {

@@ -5,8 +5,8 @@
  * its growth.
  */
 
-import type { StateStore, StateStoreProvider, StoredMetadata } from '../../node/world/state-store.js';
-import type { Callback } from '../../node/world/world.js';
+import type { Callback } from '../../node/environment/environment.js';
+import type { StateStore, StateStoreProvider, StoredMetadata } from '../../node/environment/state-store.js';
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import type { DiskFaults } from './faults.js';
 import {

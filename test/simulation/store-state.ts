@@ -3,8 +3,8 @@
  * it.
  */
 
-import { rowKey, verifyChecksum } from '../../node/storage/store-rows.js';
-import type { StoredMetadata } from '../../node/world/state-store.js';
+import type { StoredMetadata } from '../../node/environment/state-store.js';
+import { rowKey, verifyChecksum } from '../../node/storage/store-format.js';
 
 /** A row of the simulated state store. `sealed` is its value with a checksum. */
 export interface SealedRow {

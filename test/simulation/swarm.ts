@@ -3,7 +3,7 @@ import type { CacheSettings } from '../../node/cache/node-cache.js';
 import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
-import type { MachineLimits } from '../../node/services/machines.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { Random } from '../../protocol/platform/env.js';
 import type { MembershipConfig } from './changes.js';
 import { ADDED_FAULT_NAMES, BASE_FAULT_NAMES, CORRUPTING_FAULTS, type FaultName } from './mischief.js';

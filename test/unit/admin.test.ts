@@ -1,8 +1,8 @@
 /** Tests that a node responds to every admin request, whether the data comes from memory or from disk. */
 import { expect } from 'chai';
+import { encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
 import { toProposal } from '../../node/replicas/replica.js';
 import { AdminHandler } from '../../node/requests/admin.js';
-import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';

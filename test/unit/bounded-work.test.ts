@@ -5,11 +5,11 @@
 import { expect } from 'chai';
 import { Cron } from 'croner';
 import fc from 'fast-check';
-import { CronPlanner } from '../../node/leader/planner.js';
+import { matchesGlob } from '../../node/engine/glob.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import { CronPlanner } from '../../node/leader/cron-planner.js';
 import { WorkBudget } from '../../node/requests/work-budget.js';
-import { decodeEntry } from '../../node/services/entry.js';
-import { matchesGlob } from '../../node/services/glob.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import { TimeZone } from '../../protocol/cron/time-zone.js';
 import { TestReplica } from './replica.js';

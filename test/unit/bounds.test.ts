@@ -4,12 +4,12 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { compileFastValidator } from '../../node/engine/fast-validator.js';
+import { keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
+import { stringKey } from '../../node/engine/tables/table-keys.js';
 import { findViolation, validateArgument } from '../../node/engine/validate.js';
-import { keyPrefixOf } from '../../node/services/cut.js';
-import { stringKey } from '../../node/services/keys.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
-import { FAILURES_MAX } from '../../node/services/messages/states.js';
+import { FAILURES_MAX } from '../../node/services/messages/state-bits.js';
 import { UserService } from '../../node/services/users/users.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { type Field, list, orNull, tuple, u32 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';

@@ -1,7 +1,7 @@
 /** Tests changing the backup replica, which holds a node's cache writes in memory until they are in the Raft log. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { BackupReplication } from '../../node/cache/keeping.js';
+import { BackupReplication } from '../../node/cache/backup-replication.js';
 import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { FakeEnv } from './fake-world.js';
 import { STUB_HOST, STUB_PEERS } from './keeping-world.js';

@@ -1,7 +1,7 @@
 /** Tests how a node acts as backup replica for other caches, and how it chooses a backup replica for its own writes. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
-import { BackupReplication } from '../../node/cache/keeping.js';
+import { BackupReplication } from '../../node/cache/backup-replication.js';
 import { encodeBackupRecord } from '../../protocol/coherence/wire.js';
 import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { SimulatedTime } from '../simulation/time.js';

@@ -1,7 +1,7 @@
 /** Tests the `lines` command when nodes have more cached keys than fit in one response. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { parseCacheAdminRequest } from '../../node/cache/orders.js';
+import { parseCacheAdminRequest } from '../../node/cache/admin-requests.js';
 import { createContext, FakeCluster, runForResult } from './terminal-fakes.js';
 
 type LineRow = readonly [key: string, letter: string, version: number, backup: number];

@@ -3,7 +3,7 @@
  * sessions and crash. Every read and write is checked against one register per key.
  */
 import { expect } from 'chai';
-import { type BackupRecord, BackupRecords } from '../../node/cache/backups.js';
+import { type BackupRecord, BackupRecords } from '../../node/cache/backup-records.js';
 import type { CacheAction, ControllerSettings } from '../../protocol/coherence/actions.js';
 import type { CacheWrite, LineRecord } from '../../protocol/coherence/cache-line.js';
 import { CacheController } from '../../protocol/coherence/controller.js';

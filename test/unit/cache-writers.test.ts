@@ -1,7 +1,11 @@
 /** Tests that a node applies each client cache write at most once, within its memory limits. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { type CacheWriteOutcome, type DeduplicatorLimits, WriteDeduplicator } from '../../node/cache/writers.js';
+import {
+  type CacheWriteOutcome,
+  type DeduplicatorLimits,
+  WriteDeduplicator,
+} from '../../node/cache/write-deduplicator.js';
 
 const GENEROUS_LIMITS: DeduplicatorLimits = { writers_max: 10, writes_max: 10, bytes_max: 1000, idle_max: 10 };
 

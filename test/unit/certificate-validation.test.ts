@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { CertificateReloader, describeLockout, readCertificates } from '../../node/startup/certificate-files.js';
+import { CertificateReloader, describeLockout, readCertificates } from '../../node/startup/certificate-reloader.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';

@@ -2,12 +2,12 @@
 import { dirname } from 'node:path';
 import { expect } from 'chai';
 import fc from 'fast-check';
+import type { ChunkLocation } from '../../node/files/chunk-index.js';
 import { ChunkStore } from '../../node/files/chunk-store.js';
 import { matchesChunkHash } from '../../node/files/chunks.js';
-import type { ChunkLocation } from '../../node/files/places.js';
-import { groupIntoRanges } from '../../node/files/stretches.js';
+import { groupIntoRanges } from '../../node/files/read-ranges.js';
 import { hashToString } from '../../node/services/files/rows.js';
-import { makeDurableDirectory } from '../../node/storage/folder.js';
+import { makeDurableDirectory } from '../../node/storage/durable-directory.js';
 import { sha256 } from '../simulation/file-client.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { VirtualTime, xorshiftRandom } from './virtual-time.js';

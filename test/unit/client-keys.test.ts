@@ -3,8 +3,8 @@
  * cache.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { encodeTickEntry } from '../../node/engine/log-entries.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { listKeys } from '../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';

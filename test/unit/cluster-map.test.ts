@@ -6,13 +6,13 @@ import {
   encodePlaceEntry,
   encodeRemovalEntry,
   encodeSettledEntry,
-} from '../../node/services/entry.js';
+} from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import {
   type CoordinationMachine,
   createCoordinationMachine,
   createShardMachine,
-} from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+} from '../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { mapEntries, mapSteps } from './map-entries.js';
 import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from './map-words.js';

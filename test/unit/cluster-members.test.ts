@@ -1,6 +1,6 @@
 /** Tests how nodes join and leave the cluster map, and that a node ID stays bound to its incarnation permanently. */
 import { expect } from 'chai';
-import { encodeRemovalEntry } from '../../node/services/entry.js';
+import { encodeRemovalEntry } from '../../node/engine/log-entries.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';

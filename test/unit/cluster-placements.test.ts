@@ -1,6 +1,6 @@
 /** Tests shard placement in the cluster map: a proposed change applies only if it is based on the current epoch. */
 import { expect } from 'chai';
-import { encodeSettledEntry } from '../../node/services/entry.js';
+import { encodeSettledEntry } from '../../node/engine/log-entries.js';
 import { ClusterMapFixture } from './map-words.js';
 
 describe('shard placement', () => {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
-import { compile } from '../../node/compiled.js';
+import { compile } from '../../node/runtime/code-cache.js';
 import { heapFlags } from '../../tui/cluster/node-process.js';
 import { projectRoot } from '../mutations/source.js';
 
@@ -85,7 +85,7 @@ describe('V8 code cache for bundles', () => {
   });
 
   it('ignores a code cache that was written with other V8 flags', () => {
-    const script = `import { compile } from './dist/node/compiled.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
+    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
     const args = [...heapFlags(null), '--no-lazy-feedback-allocation', '--input-type=module', '-e', script];
     expect(execFileSync(process.execPath, args, { cwd: projectRoot(), encoding: 'utf8' })).to.equal('false\n');
   });
@@ -95,7 +95,7 @@ describe('V8 code cache for bundles', () => {
     const manualFlags = /exec node (.*) "\$0"/
       .exec(readFileSync(join(root, 'dist/node/main.js'), 'utf8'))?.[1]
       ?.split(' ');
-    const script = `import { compile } from './dist/node/compiled.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
+    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
     for (const options of [manualFlags ?? [], heapFlags(null)]) {
       const args = [...options, '--input-type=module', '-e', script];
       expect(execFileSync(process.execPath, args, { cwd: root, encoding: 'utf8' }), options.join(' ')).to.equal(

@@ -1,7 +1,7 @@
 /** Tests when a leader logs the wall-clock time: often enough to keep the Raft group's time accurate, and no more. */
 import { expect } from 'chai';
+import { encodeCommandEntry } from '../../node/engine/log-entries.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeCommandEntry } from '../../node/services/entry.js';
 import { GroupsFixture } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 

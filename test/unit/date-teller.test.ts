@@ -1,8 +1,8 @@
 /** Tests when a leader logs the wall-clock time, and what the timestamp entry contains. */
 import { expect } from 'chai';
-import { TimestampProposer } from '../../node/replicas/date-teller.js';
-import { decodeEntry } from '../../node/services/entry.js';
-import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import { RULES_V3, RULES_V4 } from '../../node/engine/rules.js';
+import { TimestampProposer } from '../../node/replicas/timestamp-proposer.js';
 
 const NOON = 1_700_000_000_000;
 

@@ -1,10 +1,10 @@
 /** Tests a Raft group's wall-clock timeline, which follows the clocks of a majority and never runs backwards. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { WallClockTimeline } from '../../node/services/dates.js';
-import { encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { WallClockTimeline } from '../../node/engine/timeline.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 
 /** The wall-clock time at cluster time 0. */
 const EPOCH = 1_700_000_000_000;

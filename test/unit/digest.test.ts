@@ -1,13 +1,13 @@
 /** Tests that a state digest depends on the logical rows, not on how they are stored or how errors are worded. */
 import { expect } from 'chai';
-import type { TableHashes } from '../../node/services/digest.js';
-import { StateDigest } from '../../node/services/digest.js';
-import { numberKey } from '../../node/services/keys.js';
-import { Lanes } from '../../node/services/lanes.js';
-import { rejection } from '../../node/services/machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
-import { forEachPackedRow } from '../../node/world/packed-rows.js';
+import { Lanes } from '../../node/engine/lanes.js';
+import { rejection } from '../../node/engine/service.js';
+import { numberKey } from '../../node/engine/tables/table-keys.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { forEachPackedRow } from '../../node/environment/packed-rows.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { TableHashes } from '../../node/state-machine/digest.js';
+import { StateDigest } from '../../node/state-machine/digest.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { encodedValue, TestReplica } from './replica.js';

@@ -13,10 +13,10 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { DirectFile } from '../../node/environment/direct-file.js';
+import type { Callback, File } from '../../node/environment/environment.js';
+import { realFileSystem } from '../../node/environment/real-file-system.js';
 import { createSegment, type Segment } from '../../node/storage/segment.js';
-import { DirectFile } from '../../node/world/direct-file.js';
-import { realFileSystem } from '../../node/world/real-files.js';
-import type { Callback, File } from '../../node/world/world.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { toPromise } from './files-compliance.js';
 

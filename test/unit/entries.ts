@@ -9,7 +9,7 @@ import {
   encodeSweepEntry,
   encodeTickEntry,
   encodeTimestampEntry,
-} from '../../node/services/entry.js';
+} from '../../node/engine/log-entries.js';
 import type { OPERATIONS } from '../../protocol/schema/operations.js';
 import { anyValue, commandEnvelope, encodedValue } from './replica.js';
 

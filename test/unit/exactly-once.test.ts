@@ -1,8 +1,8 @@
 /** Property test of exactly-once execution while clients randomly retry, reorder, cancel and confirm commands. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { encodedValue, responseOf, TestReplica } from './replica.js';
 
 /** A received response. The wrapper distinguishes `null` (from an empty queue) from no response. */

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { explainPlacement } from '../../node/shards/explain.js';
-import { createHashRing, nodesAfter } from '../../node/shards/ring.js';
+import { createHashRing, nodesAfter } from '../../node/shards/hash-ring.js';
 import { anyNodes, bootstrapLayout, NINE_NODES, plan } from './placed.js';
 
 describe('placement explanation', () => {

@@ -14,8 +14,8 @@ import {
   encodeSweepEntry,
   encodeTickEntry,
   encodeTimestampEntry,
-} from '../../node/services/entry.js';
-import { explainEntry } from '../../node/services/explain.js';
+} from '../../node/engine/log-entries.js';
+import { explainEntry } from '../../node/state-machine/explain.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';

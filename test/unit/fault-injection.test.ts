@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { createFaultyEnvironment, FAULT_COMMANDS, type FaultInjection } from '../../node/faults/injection.js';
 import { AdminHandler } from '../../node/requests/admin.js';
-import { createRealEnvironment } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/startup/real-environment.js';
 import type { Fault } from '../../protocol/schema/node-state.js';
 import { until } from '../integration/until.js';
 import { RecordingClient } from './groups-world.js';

@@ -1,6 +1,6 @@
 /** Tests injected faults on a node's peer links: dropped and delayed messages, and that message order is preserved. */
 import { expect } from 'chai';
-import { DELAYED_MESSAGES_MAX, LinkFaultInjector } from '../../node/network/faulty-links.js';
+import { DELAYED_MESSAGES_MAX, LinkFaultInjector } from '../../node/network/link-fault-injector.js';
 import type { Message } from '../../protocol/wire/messages.js';
 import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 

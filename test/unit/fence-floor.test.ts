@@ -1,9 +1,9 @@
 /** Tests that shards discard old fencing tokens only once they cannot be held, in batches, and equally on all nodes. */
 import { expect } from 'chai';
-import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../node/leader/fence-floor.js';
+import { PRUNED_TOKENS_MAX } from '../../node/engine/fences.js';
+import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
+import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../node/leader/fence-pruner.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/services/entry.js';
-import { PRUNED_TOKENS_MAX } from '../../node/services/fences.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 

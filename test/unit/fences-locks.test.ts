@@ -1,12 +1,12 @@
 /** Tests fencing with real locks: a holder's token is never rejected, and a request with a stale token gets no lock. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeExpireEntry, encodeFencesEntry } from '../../node/services/entry.js';
+import { encodeExpireEntry, encodeFencesEntry } from '../../node/engine/log-entries.js';
 import {
   type CoordinationMachine,
   createCoordinationMachine,
   createShardMachine,
-} from '../../node/services/machines.js';
+} from '../../node/state-machine/create-machines.js';
 import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
 import { openEntry } from './entries.js';

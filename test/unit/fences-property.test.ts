@@ -1,8 +1,8 @@
 /** Property test of fencing: a holder that fences its reads and writes never overwrites a later holder's update. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeFencesEntry } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { encodeFencesEntry } from '../../node/engine/log-entries.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { decode } from '../../protocol/encoding/codec.js';
 import { encodedValue, TestReplica } from './replica.js';
 

@@ -1,17 +1,17 @@
 /** Tests fencing in a Raft group: a stale token is rejected for writes, reads and commands that are already waiting. */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { FencingTokens, PRUNED_TOKENS_MAX } from '../../node/engine/fences.js';
 import {
   ENTRY_KINDS,
   encodeFencesEntry,
   encodeFirstCommandEntry,
   encodeSweepEntry,
-} from '../../node/services/entry.js';
-import { FencingTokens, PRUNED_TOKENS_MAX } from '../../node/services/fences.js';
-import { GroupMachine } from '../../node/services/group-machine.js';
-import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
+} from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { Tables } from '../../node/services/tables.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/state-machine/create-machines.js';
+import { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { formatFence, parseFence } from '../../protocol/schema/fence.js';
 import { openEntry } from './entries.js';

@@ -1,9 +1,9 @@
 /** Tests that a server-side append produces the same chunks and hashes as uploading the whole file again. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Appender } from '../../node/files/appending.js';
+import { Appender } from '../../node/files/appender.js';
 import { CHUNK_BYTES } from '../../node/files/chunks.js';
-import { IncrementalHashes } from '../../node/files/growing.js';
+import { IncrementalHashes } from '../../node/files/incremental-hashes.js';
 import type { ChunkData } from '../../node/files/pack.js';
 import { hashToString, type VersionRow } from '../../node/services/files/rows.js';
 import { ResumableSha256 } from '../../protocol/client/files/resumable-sha256.js';

@@ -1,9 +1,9 @@
 /** Tests the `verify` and `locate` admin requests while a snapshot is replacing the node's file metadata. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { Scrubber } from '../../node/files/checking.js';
-import { FileAdmin, type ScrubProgress } from '../../node/files/words.js';
-import type { FileService } from '../../node/services/files/files.js';
+import { FileAdmin, type ScrubProgress } from '../../node/files/file-admin.js';
+import { Scrubber } from '../../node/files/scrubber.js';
+import type { FileService } from '../../node/services/files/file-service.js';
 import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { VirtualTime } from './virtual-time.js';
 

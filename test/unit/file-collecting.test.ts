@@ -1,9 +1,9 @@
 /** Tests the garbage collection of chunks that no file references, and their grace period. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { GarbageCollector } from '../../node/files/collecting.js';
-import { MaintenanceScheduler } from '../../node/files/rounds.js';
-import { GracePeriods } from '../../node/files/touched.js';
+import { GarbageCollector } from '../../node/files/garbage-collector.js';
+import { GracePeriods } from '../../node/files/grace-periods.js';
+import { MaintenanceScheduler } from '../../node/files/maintenance-scheduler.js';
 import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { VirtualTime } from './virtual-time.js';
 

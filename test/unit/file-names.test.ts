@@ -1,10 +1,10 @@
 /** Tests the file paths and versions that the coordination group `c` stores. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeBootstrapEntry, encodeCommandEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import { FILE_LIMITS } from '../../node/services/files/files.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { encodeBootstrapEntry, encodeCommandEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { FILE_LIMITS } from '../../node/services/files/file-service.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { fileMajority } from '../../protocol/schema/primitives/replication.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { openEntry } from './entries.js';

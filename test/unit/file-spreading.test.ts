@@ -1,8 +1,8 @@
 /** Tests how the node that receives a chunk replicates it to other nodes. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { ChunkHolders } from '../../node/files/copies.js';
-import { ChunkReplicator } from '../../node/files/spreading.js';
+import { ChunkHolders } from '../../node/files/chunk-holders.js';
+import { ChunkReplicator } from '../../node/files/chunk-replicator.js';
 
 describe('chunk replication', () => {
   it('fails with TOO_FEW_COPIES on a node that has just started and knows no members', () => {

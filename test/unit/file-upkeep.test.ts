@@ -1,7 +1,7 @@
 /** Tests how a node reports to the cluster which file versions are on its disk. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { VersionSync } from '../../node/files/upkeep.js';
+import { VersionSync } from '../../node/files/version-sync.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';

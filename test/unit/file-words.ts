@@ -1,7 +1,7 @@
 /** Fixture for file metadata tests: the coordination group `c` of a three-node cluster, with one client session. */
 import { createHash } from 'node:crypto';
-import type { FileService } from '../../node/services/files/files.js';
-import type { MachineLimits } from '../../node/services/machines.js';
+import type { FileService } from '../../node/services/files/file-service.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { ClusterMapFixture, INITIAL_MEMBERS } from './map-words.js';
 

@@ -2,7 +2,7 @@
  * The conformance suite for the `FileSystem` interface, which the real and the simulated file system must both pass.
  */
 import { expect } from 'chai';
-import type { Callback, File, FileError, FileSystem } from '../../node/world/world.js';
+import type { Callback, File, FileError, FileSystem } from '../../node/environment/environment.js';
 
 /** Converts a callback-style call to a promise. */
 export function toPromise<T>(start: (done: Callback<T>) => void): Promise<T> {

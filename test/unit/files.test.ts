@@ -3,9 +3,9 @@ import fs, { mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, write
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { realFileSystem } from '../../node/world/real-files.js';
-import type { Callback, File, FileSystem } from '../../node/world/world.js';
-import { createRealEnvironment } from '../../node/world-real.js';
+import type { Callback, File, FileSystem } from '../../node/environment/environment.js';
+import { realFileSystem } from '../../node/environment/real-file-system.js';
+import { createRealEnvironment } from '../../node/startup/real-environment.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { type CrashOutcome, SECTOR_BYTES } from '../simulation/inode.js';
 import { describeFilesCompliance, errorCodeOf, toPromise } from './files-compliance.js';

@@ -2,14 +2,14 @@
  * Tests stored format versions: older ones are read, newer ones are rejected, and unused features allow a downgrade.
  */
 import { expect } from 'chai';
-import { decodeEntryBatch, ENTRIES_VERSION, encodeEntryBatch, forEachEntry } from '../../node/raft/run.js';
-import { encodeFirstCommandEntry, encodeTickEntry } from '../../node/services/entry.js';
-import { stringKey } from '../../node/services/keys.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { ROWS_VERSION } from '../../node/services/part.js';
-import { numberRow } from '../../node/services/stored-table.js';
-import { Tables } from '../../node/services/tables.js';
-import { decodeCheckpointMetadata, encodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
+import { encodeFirstCommandEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
+import { ROWS_VERSION } from '../../node/engine/tables/row-store.js';
+import { numberRow } from '../../node/engine/tables/stored-table.js';
+import { stringKey } from '../../node/engine/tables/table-keys.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { decodeEntryBatch, ENTRIES_VERSION, encodeEntryBatch, forEachEntry } from '../../node/raft/entry-batch.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import { decodeCheckpointMetadata, encodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import { commandEnvelope, encodedValue, responseOf } from './replica.js';
 
 const { oldest, newest } = ROWS_VERSION;

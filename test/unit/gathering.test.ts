@@ -1,7 +1,7 @@
 /** Tests when a leader waits for more commands before it proposes a batch. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
-import { type LeaderLoad, ProposalBatcher } from '../../node/replicas/gathering.js';
+import { type LeaderLoad, ProposalBatcher } from '../../node/replicas/proposal-batcher.js';
 
 describe('proposal batching', () => {
   let batcher: ProposalBatcher;

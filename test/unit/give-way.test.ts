@@ -1,6 +1,6 @@
 /** Tests the scheduling priority of the thread that writes the state store. */
 import { expect } from 'chai';
-import { lowerThreadPriority } from '../../node/storage/store-orders.js';
+import { lowerThreadPriority } from '../../node/storage/writer-messages.js';
 
 describe("priority of the state store's writer thread", () => {
   if (process.platform !== 'linux') return;

@@ -2,6 +2,7 @@
  * Tests a Raft group's state machine: retries are deduplicated, ended sessions stay ended, and replicas stay identical.
  */
 import { expect } from 'chai';
+import { LANE_LIMITS } from '../../node/engine/lanes.js';
 import {
   ENTRY_KINDS,
   encodeCommandEntry,
@@ -9,12 +10,11 @@ import {
   encodeFirstCommandEntry,
   encodeSweepEntry,
   encodeTickEntry,
-} from '../../node/services/entry.js';
-import { GroupMachine } from '../../node/services/group-machine.js';
-import { LANE_LIMITS } from '../../node/services/lanes.js';
-import { PENDING, type Service } from '../../node/services/machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+} from '../../node/engine/log-entries.js';
+import { PENDING, type Service } from '../../node/engine/service.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 import { commandEnvelope, encodedValue, responseOf, TestReplica } from './replica.js';
 import { loadRows, rowsOf } from './strict-tables.js';

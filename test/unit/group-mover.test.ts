@@ -2,7 +2,7 @@
  * Tests that a shard's leader moves the shard to the nodes in the cluster map and reports completion, even when idle.
  */
 import { expect } from 'chai';
-import { ShardMover } from '../../node/placement/group-mover.js';
+import { ShardMover } from '../../node/placement/shard-mover.js';
 import type { Configuration, Members } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import { ClusterMapFixture } from './map-words.js';

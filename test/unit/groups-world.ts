@@ -3,15 +3,15 @@
  * them.
  */
 
-import type { RecoveredEntryBatch } from '../../node/groups/group-core.js';
+import { encodeCommandEntry } from '../../node/engine/log-entries.js';
+import type { RecoveredEntryBatch } from '../../node/groups/create-raft-group.js';
 import { Groups } from '../../node/groups/groups.js';
 import { type Client, sendFailure } from '../../node/network/client.js';
-import type { EntryBatch } from '../../node/raft/run.js';
+import type { EntryBatch } from '../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../node/raft/types.js';
 import { type CommandWaiter, type Replica, toProposal } from '../../node/replicas/replica.js';
 import { ReadHandler } from '../../node/requests/reads.js';
-import { encodeCommandEntry } from '../../node/services/entry.js';
-import type { RecoveredGroups } from '../../node/storage/log.js';
+import type { RecoveredGroups } from '../../node/storage/write-ahead-log.js';
 import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message, MessageOf } from '../../protocol/wire/messages.js';

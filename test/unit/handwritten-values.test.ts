@@ -1,7 +1,7 @@
 /** Tests that the hand-written value encoders and decoders agree with the general codec. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { readBytes, readInteger, writeInteger, writeMessage } from '../../node/services/values.js';
+import { readBytes, readInteger, writeInteger, writeMessage } from '../../node/engine/fast-codec.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { anyValue } from './replica.js';
 

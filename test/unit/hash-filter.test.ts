@@ -3,8 +3,8 @@
  * negatives.
  */
 import { expect } from 'chai';
-import { BloomFilter } from '../../node/files/hash-filter.js';
-import { GracePeriods } from '../../node/files/touched.js';
+import { BloomFilter } from '../../node/files/bloom-filter.js';
+import { GracePeriods } from '../../node/files/grace-periods.js';
 import { hashToString } from '../../node/services/files/rows.js';
 import { hashOfText } from './file-words.js';
 

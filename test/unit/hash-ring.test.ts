@@ -1,7 +1,7 @@
 /** Tests that the consistent-hash ring is deterministic, balanced, and stable when nodes join or leave. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { createHashRing, nodesAfter, ringPositionOf } from '../../node/shards/ring.js';
+import { createHashRing, nodesAfter, ringPositionOf } from '../../node/shards/hash-ring.js';
 import { anyNodes, NINE_NODES } from './placed.js';
 
 const keys = Array.from({ length: 2000 }, (_, i) => `key ${i}`);

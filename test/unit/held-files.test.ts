@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { UNSYNCED_BYTES_MAX } from '../../node/faults/held-file.js';
-import { createVolatileFiles } from '../../node/faults/held-files.js';
-import type { File, FileSystem } from '../../node/world/world.js';
+import type { File, FileSystem } from '../../node/environment/environment.js';
+import { UNSYNCED_BYTES_MAX } from '../../node/faults/volatile-file.js';
+import { createVolatileFiles } from '../../node/faults/volatile-files.js';
 import { describeFilesCompliance, errorCodeOf, toPromise } from './files-compliance.js';
 
 const tempDirectories: string[] = [];

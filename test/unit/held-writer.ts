@@ -2,8 +2,8 @@
  * Child process for the test of buffered writes. It writes files, syncs some, prints "written" and waits to be killed.
  */
 import { join } from 'node:path';
-import { createVolatileFiles } from '../../node/faults/held-files.js';
-import type { File } from '../../node/world/world.js';
+import type { File } from '../../node/environment/environment.js';
+import { createVolatileFiles } from '../../node/faults/volatile-files.js';
 import { toPromise } from './files-compliance.js';
 
 const home = process.argv[2] ?? '';

@@ -2,10 +2,10 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
-import { formatPrometheus } from '../../node/observe/exposition.js';
-import { type MonitoredNode, serveHttp } from '../../node/observe/http.js';
-import { MetricsRegistry } from '../../node/observe/metrics.js';
-import { describeLag } from '../../node/observe/state.js';
+import { type MonitoredNode, serveHttp } from '../../node/monitoring/http.js';
+import { MetricsRegistry } from '../../node/monitoring/metrics.js';
+import { describeLag } from '../../node/monitoring/node-status.js';
+import { formatPrometheus } from '../../node/monitoring/prometheus-format.js';
 import { METRICS } from '../../protocol/schema/metrics.js';
 import { DurationHistogram } from '../../protocol/util/histogram.js';
 

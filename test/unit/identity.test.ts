@@ -1,9 +1,9 @@
 /** Tests that a node's identity file is replaced atomically, and is rejected if it is corrupt. */
 import { expect } from 'chai';
-import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../node/startup/own-identity.js';
+import type { Callback, Environment, FileError, FileSystem } from '../../node/environment/environment.js';
+import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../node/startup/load-identity.js';
 import { StorageError } from '../../node/storage/errors.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../../node/storage/identity.js';
-import type { Callback, Environment, FileError, FileSystem } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 

@@ -1,10 +1,10 @@
 /** Tests the decisions behind replica comparison and skipped entries, and how `health` describes them. */
 import { expect } from 'chai';
+import { BadRow } from '../../node/engine/tables/tables.js';
+import { compareDigests, replicaToRebuild, updateDifference } from '../../node/integrity/compare-digests.js';
 import { SkippedEntries } from '../../node/integrity/skipped-entries.js';
-import { compareDigests, replicaToRebuild, updateDifference } from '../../node/integrity/verdict.js';
 import { InvariantError } from '../../node/raft/types.js';
 import { isContainable } from '../../node/replicas/stop.js';
-import { BadRow } from '../../node/services/tables.js';
 import { StorageError } from '../../node/storage/errors.js';
 import type { SkippedEntry } from '../../node/storage/identity.js';
 import type { GroupState, ReplicaStop } from '../../protocol/schema/node-state.js';

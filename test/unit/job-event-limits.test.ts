@@ -2,11 +2,11 @@
  * Tests the limits on the responses and work that job events cause in one log entry, under the old and the v4 rules.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { encodeTickEntry } from '../../node/engine/log-entries.js';
+import { RULES_V4 } from '../../node/engine/rules.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { RULES_V4 } from '../../node/services/rules.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from './replica.js';
 import { loadRows, rowsOf } from './strict-tables.js';

@@ -1,9 +1,9 @@
 /** Tests job events: queues with a retention period store them, and listeners receive each event once. */
 import { expect } from 'chai';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { Tables } from '../../node/services/tables.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { JobEventSubscription } from '../../protocol/client/queues/job-events.js';
 import type { JobNews } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';

@@ -3,10 +3,10 @@
  * counts.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { encodeTickEntry } from '../../node/engine/log-entries.js';
+import { RULES_V4 } from '../../node/engine/rules.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
-import { RULES_V4 } from '../../node/services/rules.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { decodeIdBitmap } from '../../protocol/schema/job-ids.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';

@@ -2,7 +2,7 @@
  * Default dependencies of `BackupReplication` for tests: every check reports a healthy cluster, and every action is a
  * no-op.
  */
-import type { BackupReplication } from '../../node/cache/keeping.js';
+import type { BackupReplication } from '../../node/cache/backup-replication.js';
 
 type Host = ConstructorParameters<typeof BackupReplication>[0];
 type Peers = ConstructorParameters<typeof BackupReplication>[1];

@@ -4,11 +4,11 @@
 import { serialize } from 'node:v8';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { LANE_LIMITS, type Lane, type LaneLimits, Lanes, VOIDED } from '../../node/services/lanes.js';
-import { type Outcome, PENDING, rejection, result } from '../../node/services/machine.js';
-import { ResponseCache } from '../../node/services/replies.js';
-import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
-import { Tables } from '../../node/services/tables.js';
+import { LANE_LIMITS, type Lane, type LaneLimits, Lanes, VOIDED } from '../../node/engine/lanes.js';
+import { ResponseCache } from '../../node/engine/response-cache.js';
+import { RULES_V3, RULES_V4 } from '../../node/engine/rules.js';
+import { type Outcome, PENDING, rejection, result } from '../../node/engine/service.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { FieldError } from '../../protocol/encoding/fields.js';
 import { CODES } from '../../protocol/errors.js';

@@ -3,10 +3,10 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeSweepEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { encodeSweepEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { CacheLineModel, type LineRequest } from './line-model.js';

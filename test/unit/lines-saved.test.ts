@@ -3,7 +3,7 @@
  * flushes.
  */
 import { expect } from 'chai';
-import { createShardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { TestReplica } from './replica.js';

@@ -1,10 +1,10 @@
 /** Tests the shard's side of the coherent cache: cache lines are granted, recalled, relinquished and recovered. */
 import { expect } from 'chai';
-import { ValueStore } from '../../node/services/cache/entries.js';
-import { CACHE_LINE_LIMITS } from '../../node/services/cache/lines.js';
-import { encodeSweepEntry } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { encodeSweepEntry } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { CACHE_LINE_LIMITS } from '../../node/services/cache/coherence-service.js';
+import { ValueStore } from '../../node/services/cache/key-store.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { CACHE_SERVICE, HOLD_STATE, LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/schema/services/cache.js';

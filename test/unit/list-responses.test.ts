@@ -2,9 +2,9 @@
  * Tests that every list response fits the limits of the codec and of a frame, even with the longest names and values.
  */
 import { expect } from 'chai';
-import { encodeTimestampEntry } from '../../node/services/entry.js';
-import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
-import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../node/services/paging.js';
+import { encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../node/engine/paging.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/state-machine/create-machines.js';
 import { listMembers, listUsers } from '../../protocol/client/admin/listings.js';
 import { fetchStacks } from '../../protocol/client/queues/queue-admin.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -98,7 +98,7 @@ describe('size of list responses', () => {
     });
     expect(
       tooLarge.map(([name]) => name),
-      'build the result with node/services/paging.ts, and test it here',
+      'build the result with node/engine/paging.ts, and test it here',
     ).to.have.members(LIMITED_BY_HANDLER);
   });
 

@@ -1,8 +1,8 @@
 /** Tests the order in which a node loads the state of its Raft groups at startup. */
 import { expect } from 'chai';
-import { StateLoader } from '../../node/checkpoints/loading.js';
+import { StateLoader } from '../../node/checkpoints/state-loader.js';
 import type { Replica } from '../../node/replicas/replica.js';
-import type { CheckpointMetadata } from '../../node/storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 
 const CHECKPOINT_METADATA = {} as CheckpointMetadata;
 

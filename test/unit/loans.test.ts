@@ -3,9 +3,9 @@
  * client cancels or its session ends.
  */
 import { expect } from 'chai';
-import { encodeSweepEntry } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { encodeSweepEntry } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { responseOf, TestReplica } from './replica.js';
 
 const [A, B, C] = [11, 12, 13];

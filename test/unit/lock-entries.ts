@@ -3,7 +3,7 @@
  * effect.
  */
 import fc from 'fast-check';
-import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
+import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { openEntry } from './entries.js';
 import { commandEnvelope } from './replica.js';

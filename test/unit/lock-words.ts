@@ -2,16 +2,16 @@
  * Fixture for lock tests: a coordination group whose sessions number their own commands and track each command's
  * outcome.
  */
-import { encodeCommandEntry, encodeExpireEntry } from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import { LOCK_LIMITS, type LockLimits } from '../../node/services/locks/rows.js';
-import type { Outcome } from '../../node/services/machine.js';
+import { encodeCommandEntry, encodeExpireEntry } from '../../node/engine/log-entries.js';
+import type { Outcome } from '../../node/engine/service.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { LOCK_LIMITS, type LockLimits } from '../../node/services/locks/model.js';
 import {
   type CoordinationMachine,
   createCoordinationMachine,
   type MachineLimits,
-} from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+} from '../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import type { ErrorDetails } from '../../protocol/errors.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { LOCK_MODES, type LockMode, lockModeName } from '../../protocol/schema/services/locks.js';

@@ -1,7 +1,7 @@
 /** Tests multi-lock requests, conversions, hold time limits, revocation, session expiry and lock events. */
 import { expect } from 'chai';
-import { LANE_LIMITS } from '../../node/services/lanes.js';
-import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
+import { LANE_LIMITS } from '../../node/engine/lanes.js';
+import { LOCK_LIMITS } from '../../node/services/locks/model.js';
 import { LOCK_EVENT_KINDS } from '../../protocol/schema/services/locks.js';
 import { createThreeSessions, LockGroup } from './lock-words.js';
 

@@ -1,8 +1,8 @@
 /** Tests that the same log entries give every replica the same lock and semaphore state, even after a restore. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { createCoordinationMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { lockEntries, lockSteps } from './lock-entries.js';
 import { LockGroup } from './lock-words.js';
 import { rebuildingTable } from './restless-table.js';

@@ -1,7 +1,7 @@
 /** Tests exactly which stored rows each lock operation changes in a checkpoint. */
 import { expect } from 'chai';
-import { createCoordinationMachine } from '../../node/services/machines.js';
-import { BadRow, Tables } from '../../node/services/tables.js';
+import { BadRow, Tables } from '../../node/engine/tables/tables.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { createThreeSessions } from './lock-words.js';
 import { unpackRows } from './strict-tables.js';

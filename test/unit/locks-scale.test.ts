@@ -3,7 +3,7 @@
  * time.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../node/services/entry.js';
+import { encodeTickEntry } from '../../node/engine/log-entries.js';
 import { LockGroup, type LockSession } from './lock-words.js';
 
 /**

@@ -1,8 +1,9 @@
 /** Tests that the hand-written encoding of lock arguments and results agrees with the general codec. */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { readArgument } from '../../node/engine/fast-codec.js';
+import { newLock, type RequestItem } from '../../node/services/locks/model.js';
 import { isMode, type Mode } from '../../node/services/locks/modes.js';
-import { newLock, type RequestItem } from '../../node/services/locks/rows.js';
 import {
   decodeAcquire,
   decodeRelease,
@@ -10,7 +11,6 @@ import {
   encodeGrants,
   encodeIntegers,
 } from '../../node/services/locks/wire.js';
-import { readArgument } from '../../node/services/values.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { arbitraryBody, arbitraryInteger, arbitraryText, mostlyU32 } from './values.js';

@@ -4,8 +4,8 @@
  */
 import { constants } from 'node:os';
 import { expect } from 'chai';
+import { isOutOfSpace } from '../../node/environment/environment.js';
 import { toStoreFailure } from '../../node/storage/lmdb.js';
-import { isOutOfSpace } from '../../node/world/world.js';
 import { entryBatch, LogFixture, summarize, type TestEntryBatch } from './log-world.js';
 
 const ALWAYS = Number.POSITIVE_INFINITY;

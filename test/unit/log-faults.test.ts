@@ -3,7 +3,7 @@
  * success.
  */
 import { expect } from 'chai';
-import type { LogLocation } from '../../node/storage/log.js';
+import type { LogLocation } from '../../node/storage/write-ahead-log.js';
 import { entryBatch, LogFixture, summarize } from './log-world.js';
 
 describe('write-ahead log under disk faults', () => {

@@ -5,7 +5,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { LogFile } from '../../node/observe/log-file.js';
+import { LogFile } from '../../node/monitoring/log-file.js';
 import { until } from '../integration/until.js';
 
 describe('diagnostic log file', () => {

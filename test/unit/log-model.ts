@@ -1,5 +1,5 @@
 /** A reference model of one Raft group's entries in the write-ahead log, for the log's property test. */
-import type { CheckpointEntry, LogLocation, StartRecord } from '../../node/storage/log.js';
+import type { CheckpointEntry, LogLocation, StartRecord } from '../../node/storage/write-ahead-log.js';
 import type { TestEntryBatch } from './log-world.js';
 
 export interface ModelEntry {

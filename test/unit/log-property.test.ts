@@ -4,8 +4,8 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { StartRecord } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
+import type { StartRecord } from '../../node/storage/write-ahead-log.js';
 import { GroupLogModel } from './log-model.js';
 import { entryBatch, LogFixture, parseBatchHeader, type TestEntryBatch } from './log-world.js';
 

@@ -2,8 +2,8 @@
  * Tests log compaction: unneeded segments are deleted oldest first, and needed segments survive any concurrent fault.
  */
 import { expect } from 'chai';
-import type { LogLocation } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
+import type { LogLocation } from '../../node/storage/write-ahead-log.js';
 import { entryBatch, LogFixture, summarize, vote } from './log-world.js';
 
 describe('write-ahead log compaction', () => {

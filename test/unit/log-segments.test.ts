@@ -1,6 +1,6 @@
 /** Tests log segments: each is preallocated and starts with all hard states, and few files stay open. */
 import { expect } from 'chai';
-import type { LogLocation } from '../../node/storage/log.js';
+import type { LogLocation } from '../../node/storage/write-ahead-log.js';
 import { entryBatch, LogFixture, summarize, vote } from './log-world.js';
 
 describe('write-ahead log segments', () => {

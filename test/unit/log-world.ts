@@ -1,5 +1,6 @@
 /** Fixture for tests of the write-ahead log: a simulated disk, crashes, power failures and corruption. */
 import { expect } from 'chai';
+import type { File, FileError, FileSystem } from '../../node/environment/environment.js';
 import { StorageError } from '../../node/storage/errors.js';
 import {
   type CheckpointEntry,
@@ -10,8 +11,7 @@ import {
   type RecoveredGroups,
   type StartRecord,
   type WriteAheadLog,
-} from '../../node/storage/log.js';
-import type { File, FileError, FileSystem } from '../../node/world/world.js';
+} from '../../node/storage/write-ahead-log.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import type { CrashOutcome } from '../simulation/inode.js';
 import { VirtualTime, xorshiftRandom } from './virtual-time.js';

@@ -4,9 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { type EntryBatchHeader, type LogLocation, type OpenedLog, openLog } from '../../node/storage/log.js';
+import { createRealEnvironment } from '../../node/startup/real-environment.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
-import { createRealEnvironment } from '../../node/world-real.js';
+import {
+  type EntryBatchHeader,
+  type LogLocation,
+  type OpenedLog,
+  openLog,
+} from '../../node/storage/write-ahead-log.js';
 import { toPromise } from './files-compliance.js';
 import { entryBatch, LogFixture, parseBatchHeader, summarize, vote } from './log-world.js';
 

@@ -1,7 +1,7 @@
 /** A fake cluster's coordination group, backed by the real state machine for sessions, lanes, locks and semaphores. */
-import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
-import type { Outcome as Applied } from '../../node/services/machine.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
+import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
+import type { Outcome as Applied } from '../../node/engine/service.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';

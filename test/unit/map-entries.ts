@@ -8,8 +8,8 @@ import {
   encodePlaceEntry,
   encodeRemovalEntry,
   encodeSettledEntry,
-} from '../../node/services/entry.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
+} from '../../node/engine/log-entries.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { openEntry } from './entries.js';
 import { testMember } from './map-words.js';

@@ -3,7 +3,7 @@
  * liveness.
  */
 import { expect } from 'chai';
-import { PlacementController } from '../../node/placement/map-keeper.js';
+import { PlacementController } from '../../node/placement/placement-controller.js';
 import type { Members } from '../../node/raft/types.js';
 import type { Replica, toProposal } from '../../node/replicas/replica.js';
 import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from './map-words.js';

@@ -9,8 +9,8 @@ import {
   encodeSettledEntry,
   type JoiningNode,
   type ShardMove,
-} from '../../node/services/entry.js';
-import type { MachineLimits } from '../../node/services/machines.js';
+} from '../../node/engine/log-entries.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import { type CommandHandle, LockGroup, type LockSession } from './lock-words.js';
 
 /** Returns a test node's [ID, address, incarnation]. Node 'n1' listens on port 7101. */

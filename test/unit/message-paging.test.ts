@@ -3,7 +3,7 @@
  * result.
  */
 import { expect } from 'chai';
-import { MessageStore } from '../../node/services/messages/messages.js';
+import { MessageStore } from '../../node/services/messages/message-store.js';
 import { type ComparableRow, comparableRows } from './message-store-rows.js';
 import { createMessageStore, drain, fill } from './message-words.js';
 

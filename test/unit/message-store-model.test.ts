@@ -3,8 +3,8 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { MessageQueue } from '../../node/services/messages/message-queue.js';
-import { MessageStore } from '../../node/services/messages/messages.js';
-import { markDelivered, STATES, withState } from '../../node/services/messages/states.js';
+import { MessageStore } from '../../node/services/messages/message-store.js';
+import { markDelivered, STATES, withState } from '../../node/services/messages/state-bits.js';
 import { comparableRows, FakeMessageStateStore } from './message-store-rows.js';
 
 /** Changes the state bits of a message. Returns false if the message is not in `state`. */

@@ -1,7 +1,8 @@
 /** An in-memory state store for message store tests. It receives checkpoints in slices. */
-import { MessageStore } from '../../node/services/messages/messages.js';
-import { BodiesRow, PAGE_KEY, ROW_KIND } from '../../node/services/messages/rows.js';
-import type { RowSink, RowStore } from '../../node/services/part.js';
+
+import type { RowSink, RowStore } from '../../node/engine/tables/row-store.js';
+import { MessageStore } from '../../node/services/messages/message-store.js';
+import { BodiesRow, PAGE_KEY, ROW_KIND } from '../../node/services/messages/row-formats.js';
 
 /** A row in comparable form: a hexadecimal key and a latin1 value. */
 export type ComparableRow = readonly [key: string, value: string];

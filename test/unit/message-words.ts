@@ -1,5 +1,5 @@
 /** Helpers that fill and drain a message store. Each body is derived from the message's ID. */
-import { MessageStore } from '../../node/services/messages/messages.js';
+import { MessageStore } from '../../node/services/messages/message-store.js';
 import { FakeMessageStateStore } from './message-store-rows.js';
 
 /** Creates a message store backed by a fake state store. `open` creates another store on the same state store. */

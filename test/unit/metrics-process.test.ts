@@ -1,9 +1,9 @@
 /** Tests the process metrics against the process that runs these tests. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { MetricsRegistry } from '../../node/observe/metrics.js';
-import { addProcessMetrics } from '../../node/observe/node-metrics.js';
-import { createProcessProbe } from '../../node/world/process.js';
+import { createProcessProbe } from '../../node/environment/process-probe.js';
+import { MetricsRegistry } from '../../node/monitoring/metrics.js';
+import { addProcessMetrics } from '../../node/monitoring/node-metrics.js';
 import { METRIC_PREFIX } from '../../protocol/schema/metrics.js';
 import type { PROCESS_METRICS } from './process-metrics.js';
 

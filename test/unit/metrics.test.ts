@@ -1,9 +1,9 @@
 /** Tests the metrics registry: the series that it reports, name patterns, paging, and leadership counters. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { ElectionCounts } from '../../node/counts/leadership.js';
-import { REQUEST_OUTCOMES, RequestCounts } from '../../node/counts/tally.js';
-import { createNameMatcher, MetricsRegistry } from '../../node/observe/metrics.js';
+import { createNameMatcher, MetricsRegistry } from '../../node/monitoring/metrics.js';
+import { ElectionCounts } from '../../node/stats/election-counts.js';
+import { REQUEST_OUTCOMES, RequestCounts } from '../../node/stats/request-counts.js';
 import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/schema/metrics.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';

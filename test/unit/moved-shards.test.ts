@@ -1,8 +1,8 @@
 /** Tests that a shard's leader moves the replicas to match the current cluster map, even if its own copy is stale. */
 import { expect } from 'chai';
-import { ShardMover } from '../../node/placement/group-mover.js';
+import { encodeBootstrapEntry, encodePlaceEntry, encodeSettledEntry } from '../../node/engine/log-entries.js';
+import { ShardMover } from '../../node/placement/shard-mover.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeBootstrapEntry, encodePlaceEntry, encodeSettledEntry } from '../../node/services/entry.js';
 import { GroupsFixture } from './groups-world.js';
 import { testMember } from './map-words.js';
 

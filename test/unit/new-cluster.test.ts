@@ -1,10 +1,9 @@
 /** Tests how the rows of a backup are transformed when a new cluster is restored from it. */
 import { expect } from 'chai';
-import { KeyStore, ValueStore } from '../../node/services/cache/entries.js';
-import { FencingTokens } from '../../node/services/fences.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
-import { MessageIds } from '../../node/services/message-ids.js';
-import { Tables } from '../../node/services/tables.js';
+import { FencingTokens } from '../../node/engine/fences.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { KeyStore, ValueStore } from '../../node/services/cache/key-store.js';
+import { MessageIds } from '../../node/services/messages/message-ids.js';
 import {
   createRowTransform,
   initialRows,
@@ -12,6 +11,7 @@ import {
   newCheckpointMetadata,
   RESTORE_JUMP,
 } from '../../node/startup/new-cluster.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from './replica.js';
 

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { expect } from 'chai';
-import { formatConfig, readConfig, resolveConfig } from '../../node/config.js';
+import { formatConfig, readConfig, resolveConfig } from '../../node/config/config.js';
 import { ConcordError } from '../../protocol/errors.js';
 
 const PEERS = 'n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103';

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
-import { openNodeLog } from '../../node/observe/log.js';
-import { validateLogDestination } from '../../node/observe/log-destination.js';
+import { openNodeLog } from '../../node/monitoring/log.js';
+import { validateLogDestination } from '../../node/monitoring/log-destination.js';
 import { until } from '../integration/until.js';
 
 describe('node log output', () => {
@@ -80,7 +80,7 @@ describe('node log output', () => {
     /** Spawns a process that runs the code `before`, opens the log, and then runs the code `body`. */
     function spawnWithLog(body: string, before = '', settings = {}) {
       const program = `
-        const { openNodeLog } = await import(${JSON.stringify(import.meta.resolve('../../node/observe/log.js'))});
+        const { openNodeLog } = await import(${JSON.stringify(import.meta.resolve('../../node/monitoring/log.js'))});
         ${before};
         const log = openNodeLog(${JSON.stringify(directory)}, 'n1', ${JSON.stringify(settings)});
         ${body}`;

@@ -3,9 +3,9 @@
  * flagged.
  */
 import { expect } from 'chai';
-import { makeDurableDirectory } from '../../node/storage/folder.js';
-import { beginOpenAttempt, OPEN_ATTEMPTS_MAX, type StoreOpenAttempt } from '../../node/storage/opening-guard.js';
-import type { Callback, File } from '../../node/world/world.js';
+import type { Callback, File } from '../../node/environment/environment.js';
+import { beginOpenAttempt, OPEN_ATTEMPTS_MAX, type StoreOpenAttempt } from '../../node/storage/crash-guard.js';
+import { makeDurableDirectory } from '../../node/storage/durable-directory.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { VirtualTime, xorshiftRandom } from './virtual-time.js';
 

@@ -1,7 +1,7 @@
 /** Tests that a request reaches its service only if it matches the declaration of its operation. */
 import { expect } from 'chai';
-import type { Outcome } from '../../node/services/machine.js';
-import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
+import type { Outcome } from '../../node/engine/service.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/state-machine/create-machines.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { TestReplica } from './replica.js';

@@ -1,6 +1,6 @@
 /** Tests which members block new features because they may run an older release. */
 import { expect } from 'chai';
-import { findOutdatedMember } from '../../node/network/outdated.js';
+import { findOutdatedMember } from '../../node/network/entry-versions.js';
 
 describe('detection of members that run an older release', () => {
   const outdated = (said: Record<string, number>, bootIds: Record<string, string>, ...votes: string[]) =>

@@ -1,15 +1,15 @@
 /** Tests that job events, message groups, schedules and dead-letter texts stay in the state store, not in memory. */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { encodePlanEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { RULES_V4, Rules } from '../../node/engine/rules.js';
+import { keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { GroupRows } from '../../node/groups/group-rows.js';
-import { keyPrefixOf } from '../../node/services/cut.js';
-import { encodePlanEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { MessageGroups } from '../../node/services/queues/groups.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
+import { MessageGroups } from '../../node/services/queues/message-groups.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { RULES_V4, Rules } from '../../node/services/rules.js';
-import { Tables } from '../../node/services/tables.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { RowStore } from '../differential/store.js';

@@ -1,13 +1,13 @@
 /** Tests that a table whose rows stay in the state store behaves as a sorted map across checkpoints and restarts. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { compareStrings, stringKey } from '../../node/services/keys.js';
-import { ReadBudget } from '../../node/services/read-cache.js';
-import { InMemoryRows } from '../../node/services/rows-below.js';
-import { numberRow } from '../../node/services/stored-table.js';
-import type { SortedIndex } from '../../node/services/table.js';
-import { Tables } from '../../node/services/tables.js';
-import { forEachPackedRow } from '../../node/world/packed-rows.js';
+import { ReadBudget } from '../../node/engine/tables/read-cache.js';
+import { InMemoryRows } from '../../node/engine/tables/stored-rows.js';
+import { numberRow } from '../../node/engine/tables/stored-table.js';
+import type { SortedIndex } from '../../node/engine/tables/table.js';
+import { compareStrings, stringKey } from '../../node/engine/tables/table-keys.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { forEachPackedRow } from '../../node/environment/packed-rows.js';
 
 const TABLE_NAME = 'many';
 

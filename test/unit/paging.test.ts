@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { fillPage, listAllOrReject, PAGE_BYTES_MAX, ResponsePage } from '../../node/services/paging.js';
+import { fillPage, listAllOrReject, PAGE_BYTES_MAX, ResponsePage } from '../../node/engine/paging.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 

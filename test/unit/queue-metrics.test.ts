@@ -1,10 +1,10 @@
 /** Tests per-queue metrics: which queues have them, which node reports them, and when queue names are public. */
 import { expect } from 'chai';
-import { readConfig } from '../../node/config.js';
-import { formatPrometheus } from '../../node/observe/exposition.js';
-import { MetricsRegistry } from '../../node/observe/metrics.js';
-import { EMPTY_RETENTION_MS, QueueSelection } from '../../node/observe/queue-selection.js';
-import { MessageStore } from '../../node/services/messages/messages.js';
+import { readConfig } from '../../node/config/config.js';
+import { MetricsRegistry } from '../../node/monitoring/metrics.js';
+import { formatPrometheus } from '../../node/monitoring/prometheus-format.js';
+import { EMPTY_RETENTION_MS, QueueSelection } from '../../node/monitoring/queue-selection.js';
+import { MessageStore } from '../../node/services/messages/message-store.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { SimulatedCluster } from '../simulation/cluster.js';

@@ -1,12 +1,12 @@
 /** Compares the queues of a shard with a minimal reference model under random operations. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { Command, Effects, Position } from '../../node/services/machine.js';
-import { MessageStore } from '../../node/services/messages/messages.js';
-import { OperationDispatcher } from '../../node/services/operations.js';
+import { OperationDispatcher } from '../../node/engine/operation-dispatcher.js';
+import type { Command, Effects, Position } from '../../node/engine/service.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { MessageStore } from '../../node/services/messages/message-store.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { QueueService } from '../../node/services/queues/queues.js';
-import { Tables } from '../../node/services/tables.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js';
 import { encodeArgument, responseOf } from './replica.js';
 

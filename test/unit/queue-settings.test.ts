@@ -1,11 +1,11 @@
 /** Queue settings in the state machine and in the library: atomic changes, stored rows and earlier releases. */
 import { expect } from 'chai';
+import { keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
+import { stringKey } from '../../node/engine/tables/table-keys.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { validateArgument } from '../../node/engine/validate.js';
-import { keyPrefixOf } from '../../node/services/cut.js';
-import { stringKey } from '../../node/services/keys.js';
-import { createShardMachine } from '../../node/services/machines.js';
 import type { QueueLimits } from '../../node/services/queues/limits.js';
-import { Tables } from '../../node/services/tables.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { RemoteQueueAdmin } from '../../protocol/client/queues/queue-admin.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';

@@ -1,6 +1,6 @@
 /** Tests that a shard serves only its own queues, because clients would never find messages in the wrong shard. */
 import { expect } from 'chai';
-import { checkShard } from '../../node/shards/queue-shards.js';
+import { checkShard } from '../../node/shards/shard-check.js';
 import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { encodeArgument } from './replica.js';
 

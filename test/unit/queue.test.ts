@@ -1,12 +1,12 @@
 /** Tests the FIFO queue: no message is lost or duplicated, even if a dequeue waits, is cancelled or times out. */
 import { expect } from 'chai';
-import { keyPrefixOf } from '../../node/services/cut.js';
-import { encodeFirstCommandEntry } from '../../node/services/entry.js';
-import { type Outcome, PENDING } from '../../node/services/machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
+import { encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
+import { type Outcome, PENDING } from '../../node/engine/service.js';
+import { keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/message-store.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
-import { Tables } from '../../node/services/tables.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { commandEnvelope, encodedValue, responseOf, TestReplica } from './replica.js';

@@ -1,6 +1,7 @@
 /** Tests that the hand-written encoders and decoders of queue operations match the generic codec. */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { readArgument } from '../../node/engine/fast-codec.js';
 import {
   decodeAck,
   decodeConsume,
@@ -8,7 +9,6 @@ import {
   encodeAckResults,
   encodeProduceResults,
 } from '../../node/services/queues/wire.js';
-import { readArgument } from '../../node/services/values.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { arbitraryBody, arbitraryInteger, arbitraryText, mostlyU32 } from './values.js';

@@ -1,8 +1,8 @@
 /** Checks Raft's safety properties (paper, figure 3) and durability rules against every log, disk and message. */
 
+import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/entry-batch.js';
 import type { RaftGroup } from '../../node/raft/group.js';
-import type { MultiRaft } from '../../node/raft/multi.js';
-import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
+import type { MultiRaft } from '../../node/raft/multi-raft.js';
 import type { GroupMessage, NodeId, PeerMessage } from '../../node/raft/types.js';
 import type { ReplicaDisk } from './raft-disk.js';
 

@@ -1,7 +1,7 @@
 /** Tests Raft configurations: joint majorities, learners, and which configuration is active (Raft paper, section 6). */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { type EntryBatch, encodeEntryBatch } from '../../node/raft/run.js';
+import { type EntryBatch, encodeEntryBatch } from '../../node/raft/entry-batch.js';
 import { CONFIGURATION_ENTRY, type Configuration } from '../../node/raft/types.js';
 import { RaftCluster } from './raft-cluster.js';
 import {

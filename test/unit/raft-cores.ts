@@ -1,7 +1,8 @@
 /** A seeded simulation of Raft nodes with their links, disks and clock. Safety is checked after every event. */
+
+import type { EntryBatch } from '../../node/raft/entry-batch.js';
 import type { RaftGroup } from '../../node/raft/group.js';
-import type { MultiRaft } from '../../node/raft/multi.js';
-import type { EntryBatch } from '../../node/raft/run.js';
+import type { MultiRaft } from '../../node/raft/multi-raft.js';
 import type { RandomSource, ReadIndexResult } from '../../node/raft/state.js';
 import {
   type Configuration,

@@ -1,5 +1,5 @@
 /** The simulated disk of one Raft replica: hard state, log and newest checkpoint, with recovery and data loss. */
-import { decodeEntryBatch, type EntryBatch, lastIndexOf } from '../../node/raft/run.js';
+import { decodeEntryBatch, type EntryBatch, lastIndexOf } from '../../node/raft/entry-batch.js';
 import type { RaftCheckpoint } from '../../node/raft/snapshots.js';
 import type { LogWrite } from '../../node/raft/state.js';
 import type { HardState } from '../../node/raft/types.js';

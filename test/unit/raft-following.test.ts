@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../node/raft/run.js';
+import { type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../node/raft/entry-batch.js';
 import { CONFIGURATION_ENTRY, InvariantError, LostEntriesError, NOOP_ENTRY } from '../../node/raft/types.js';
 import { ack, append, entryBatch, follower, GROUP, logOf, RaftHarness, reject } from './raft-harness.js';
 

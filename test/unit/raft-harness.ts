@@ -1,7 +1,7 @@
 /** Drives a single Raft replica in tests. The test supplies the peers' messages, the clock and the disk completions. */
 import { expect } from 'chai';
+import { decodeEntryBatch, type EntryBatch, encodeEntryBatch, lastIndexOf } from '../../node/raft/entry-batch.js';
 import { RaftGroup } from '../../node/raft/group.js';
-import { decodeEntryBatch, type EntryBatch, encodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
 import type { RaftCheckpoint, RaftSnapshot } from '../../node/raft/snapshots.js';
 import type { IndexedConfiguration, LogWrite, ReadIndexResult } from '../../node/raft/state.js';
 import {

@@ -1,8 +1,8 @@
 /** A model test of `RaftLog`: applies each command to both the log and a plain array, and checks that they agree. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { RaftLog } from '../../node/raft/log.js';
-import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
+import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/entry-batch.js';
+import { RaftLog } from '../../node/raft/raft-log.js';
 import { entryBatch } from './raft-harness.js';
 
 /** An operation that is applied to both the log and the reference array. */

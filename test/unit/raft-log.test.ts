@@ -1,8 +1,8 @@
 /** Tests `RaftLog`, partly by comparing it with a plain array of entries under random operations. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { RaftLog } from '../../node/raft/log.js';
-import { decodeEntryBatch, type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../node/raft/run.js';
+import { decodeEntryBatch, type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../node/raft/entry-batch.js';
+import { RaftLog } from '../../node/raft/raft-log.js';
 import { InvariantError } from '../../node/raft/types.js';
 import { append, entryBatch, follower, logOf, settledLeader, textEntry } from './raft-harness.js';
 import { anyLogCommand, decodePayloads, type LogCommand, LogWithModel } from './raft-log-pair.js';

@@ -3,9 +3,9 @@
  * entry.
  */
 import { readConfiguration } from '../../node/raft/configuration.js';
+import { forEachEntry, lastIndexOf } from '../../node/raft/entry-batch.js';
 import { RaftGroup } from '../../node/raft/group.js';
-import { MultiRaft } from '../../node/raft/multi.js';
-import { forEachEntry, lastIndexOf } from '../../node/raft/run.js';
+import { MultiRaft } from '../../node/raft/multi-raft.js';
 import type { LogWrite, RandomSource, ReadIndexResult } from '../../node/raft/state.js';
 import type { Configuration, NodeId, RaftSettings } from '../../node/raft/types.js';
 import { type CheckedNode, RaftViolation } from './raft-checks.js';

@@ -1,7 +1,7 @@
 /** Tests heartbeats shared by many Raft groups: one message per peer, numbered rounds, and per-group replies. */
 import { expect } from 'chai';
 import { RaftGroup } from '../../node/raft/group.js';
-import { MultiRaft } from '../../node/raft/multi.js';
+import { MultiRaft } from '../../node/raft/multi-raft.js';
 import { DEFAULT_RAFT_SETTINGS, type Heartbeat, type PeerMessage } from '../../node/raft/types.js';
 import { seededRandom } from '../simulation/time.js';
 import { RaftCluster } from './raft-cluster.js';

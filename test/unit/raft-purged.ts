@@ -1,6 +1,6 @@
 /** Helpers for tests of compacted Raft logs. */
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { encodeEntryBatch } from '../../node/raft/run.js';
+import { encodeEntryBatch } from '../../node/raft/entry-batch.js';
 import { CONFIGURATION_ENTRY, type Configuration } from '../../node/raft/types.js';
 import { ack, GROUP, newLeader, type RaftHarness } from './raft-harness.js';
 

@@ -1,7 +1,7 @@
 /** Tests Raft replicas that are not yet or no longer in the configuration, and how a leader treats them. */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { type EntryBatch, encodeEntryBatch } from '../../node/raft/run.js';
+import { type EntryBatch, encodeEntryBatch } from '../../node/raft/entry-batch.js';
 import { CONFIGURATION_ENTRY, type Configuration, type NodeId } from '../../node/raft/types.js';
 import { RaftCluster } from './raft-cluster.js';
 import {

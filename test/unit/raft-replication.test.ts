@@ -1,7 +1,7 @@
 /** Tests log replication on a Raft leader: appends, commit counting and finding a follower's match index. */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { decodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
+import { decodeEntryBatch, lastIndexOf } from '../../node/raft/entry-batch.js';
 import { type AppendRequest, CONFIGURATION_ENTRY, InvariantError } from '../../node/raft/types.js';
 import { RaftCluster } from './raft-cluster.js';
 import {

@@ -12,7 +12,7 @@ import {
   lastIndexOf,
   retainBatch,
   sliceBatch,
-} from '../../node/raft/run.js';
+} from '../../node/raft/entry-batch.js';
 import type { Proposal } from '../../node/raft/types.js';
 
 const u48 = fc.integer({ min: 1, max: 2 ** 48 - 1 });

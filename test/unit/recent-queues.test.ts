@@ -1,8 +1,8 @@
 /** Tests the list of recently active queues that a node reports for display. */
 import { expect } from 'chai';
-import type { GroupMachine } from '../../node/services/group-machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
 import { QueueService } from '../../node/services/queues/queues.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { TestReplica } from './replica.js';
 

@@ -1,14 +1,14 @@
 /** Tests how `concord-node recover` chooses a surviving replica, and how it replays entries that throw. */
 import { expect } from 'chai';
-import { encodeEntryBatch } from '../../node/raft/run.js';
-import { isCurrentReplica, rankReplicas } from '../../node/recover/recovery.js';
-import { replayReplica } from '../../node/recover/replay.js';
+import { encodeCommandEntry } from '../../node/engine/log-entries.js';
+import { encodeEntryBatch } from '../../node/raft/entry-batch.js';
+import { isCurrentReplica, rankReplicas } from '../../node/recover/cluster-recovery.js';
+import { replayReplica } from '../../node/recover/replay-replica.js';
 import type { SurvivingReplica } from '../../node/recover/survivor.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeCommandEntry } from '../../node/services/entry.js';
-import { GroupMachine } from '../../node/services/group-machine.js';
-import { SessionService } from '../../node/services/sessions.js';
-import { createRealEnvironment } from '../../node/world-real.js';
+import { SessionService } from '../../node/services/sessions/sessions.js';
+import { createRealEnvironment } from '../../node/startup/real-environment.js';
+import { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';

@@ -3,7 +3,7 @@
  * flight.
  */
 import { expect } from 'chai';
-import { describeEntryBatch, type RecoveredEntryBatch } from '../../node/groups/group-core.js';
+import { describeEntryBatch, type RecoveredEntryBatch } from '../../node/groups/create-raft-group.js';
 import { Groups } from '../../node/groups/groups.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { ConcordError } from '../../protocol/errors.js';

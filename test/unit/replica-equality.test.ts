@@ -6,11 +6,11 @@ import {
   encodeSweepEntry,
   encodeTickEntry,
   encodeTimestampEntry,
-} from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import type { Outcome } from '../../node/services/machine.js';
+} from '../../node/engine/log-entries.js';
+import { RULES_V3, RULES_V4 } from '../../node/engine/rules.js';
+import type { Outcome } from '../../node/engine/service.js';
 import { HashIndex } from '../../node/services/queues/hash-index.js';
-import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';

@@ -3,9 +3,9 @@
  */
 import fc from 'fast-check';
 
-import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../node/services/entry.js';
-import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import type { Outcome } from '../../node/services/machine.js';
+import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
+import type { Outcome } from '../../node/engine/service.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';

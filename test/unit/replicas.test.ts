@@ -1,10 +1,10 @@
 /** Tests that the same entries, valid or malformed, bring all replicas to the same state. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeSweepEntry } from '../../node/services/entry.js';
-import type { GroupMachine } from '../../node/services/group-machine.js';
-import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { encodeSweepEntry } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { anyEntry, openEntry } from './entries.js';
 import { encodedValue, TestReplica } from './replica.js';
 import { rebuildingTable } from './restless-table.js';

@@ -1,7 +1,7 @@
 /** Tests the replication factor and zones: in the settings, the cluster map, the cache and the CLI's reports. */
 import { expect } from 'chai';
-import { BackupReplication } from '../../node/cache/keeping.js';
-import { readConfig } from '../../node/config.js';
+import { BackupReplication } from '../../node/cache/backup-replication.js';
+import { readConfig } from '../../node/config/config.js';
 import { ZoneReporter } from '../../node/placement/zone-reporter.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { TimerHeap } from '../../protocol/platform/timer-heap.js';

@@ -2,8 +2,8 @@
  * A test table with the same rows as a normal table but a different history, to expose code that depends on that
  * history.
  */
-import { StoredTable } from '../../node/services/stored-table.js';
-import type { TableFactory } from '../../node/services/tables.js';
+import { StoredTable } from '../../node/engine/tables/stored-table.js';
+import type { TableFactory } from '../../node/engine/tables/tables.js';
 
 /**
  * Creates a table that rebuilds itself in reverse row order after every fifth put, because replicas restored from

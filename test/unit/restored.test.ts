@@ -4,18 +4,18 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { CheckpointView } from '../../node/services/cut.js';
 import {
   encodeCommandEntry,
   encodeFencesEntry,
   encodeFirstCommandEntry,
   encodeSweepEntry,
   encodeTickEntry,
-} from '../../node/services/entry.js';
-import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
+} from '../../node/engine/log-entries.js';
+import type { ResourceUsage } from '../../node/engine/service.js';
+import type { CheckpointView } from '../../node/engine/tables/checkpoint-view.js';
 import type { LockService } from '../../node/services/locks/locks.js';
-import type { ResourceUsage } from '../../node/services/machine.js';
-import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { anyEntry, anyTimestampEntry } from './entries.js';

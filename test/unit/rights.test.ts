@@ -1,9 +1,9 @@
 /** Tests authorization with a matrix of permissions and requests. Each cell is a test. */
 import { expect } from 'chai';
+import { encodeCommandEntry } from '../../node/engine/log-entries.js';
 import { checkLogin, checkPermissions } from '../../node/requests/access.js';
-import { requiredAccessOf } from '../../node/requests/needs.js';
-import { encodeCommandEntry } from '../../node/services/entry.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
+import { requiredAccessOf } from '../../node/requests/required-permissions.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { formatPermissions, NO_PERMISSION, parsePermissions } from '../../protocol/schema/primitives/permissions.js';

@@ -1,6 +1,6 @@
 /** Tests a node's response to `ring`: each member's share of the shards, and the reason for a queue's placement. */
 import { expect } from 'chai';
-import { buildRingReport } from '../../node/observe/ring.js';
+import { buildRingReport } from '../../node/monitoring/ring-report.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import { ClusterMapFixture } from './map-words.js';
 

@@ -2,9 +2,9 @@
  * Tests schedules under the rules of release 0.3.0: late runs, clock corrections, and leaders that lack a time zone.
  */
 import { expect } from 'chai';
-import { CronPlanner } from '../../node/leader/planner.js';
+import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { CronPlanner } from '../../node/leader/cron-planner.js';
 import { findCronProblem } from '../../node/requests/cron-check.js';
-import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import { QueueService } from '../../node/services/queues/queues.js';
 import { TimeZone, UnknownTimeZoneError } from '../../protocol/cron/time-zone.js';
 import { encode } from '../../protocol/encoding/codec.js';

@@ -1,9 +1,9 @@
 /** Tests named interval and cron schedules, including across cluster downtime. */
 import { expect } from 'chai';
-import { CronPlanner } from '../../node/leader/planner.js';
-import { decodeEntry, encodePlanEntry, type PlannedRun } from '../../node/services/entry.js';
-import { createShardMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { decodeEntry, encodePlanEntry, type PlannedRun } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { CronPlanner } from '../../node/leader/cron-planner.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { listSchedules, setSchedule } from '../../protocol/client/queues/schedules.js';
 import type { ScheduleOptions } from '../../protocol/client/types.js';
 import { decode } from '../../protocol/encoding/codec.js';

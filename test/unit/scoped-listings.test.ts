@@ -1,7 +1,7 @@
 /** Tests that a user without `read all` lists exactly the names that their permissions cover. */
 import { expect } from 'chai';
-import { matchesGlob } from '../../node/services/glob.js';
-import { ListingScope } from '../../node/services/scope.js';
+import { matchesGlob } from '../../node/engine/glob.js';
+import { ListingScope } from '../../node/engine/listing-scope.js';
 import type { Cluster, OperationOptions } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { OperationName } from '../../protocol/schema/operations.js';

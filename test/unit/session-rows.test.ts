@@ -1,6 +1,6 @@
 /** Tests the response to the `sessions` admin request on a simulated cluster. */
 import { expect } from 'chai';
-import type { SessionRow } from '../../node/observe/state.js';
+import type { SessionRow } from '../../node/monitoring/node-status.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { makeLeader } from '../simulation/words.js';
 

@@ -3,9 +3,9 @@
  * leader.
  */
 import { expect } from 'chai';
+import { encodeCommandEntry } from '../../node/engine/log-entries.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeCommandEntry } from '../../node/services/entry.js';
-import { DEFERRED_CLOSE_SINCE } from '../../node/services/sessions.js';
+import { DEFERRED_CLOSE_SINCE } from '../../node/services/sessions/sessions.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 

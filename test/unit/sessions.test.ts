@@ -5,9 +5,9 @@ import {
   encodeExpireEntry,
   encodeSweepEntry,
   encodeTimestampEntry,
-} from '../../node/services/entry.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+} from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
 import { commandEnvelope, responseOf, TestReplica } from './replica.js';

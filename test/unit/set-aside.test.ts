@@ -3,8 +3,8 @@
  * power failure.
  */
 import { expect } from 'chai';
-import { quarantineDirectory } from '../../node/storage/folder.js';
-import type { FileError } from '../../node/world/world.js';
+import type { FileError } from '../../node/environment/environment.js';
+import { quarantineDirectory } from '../../node/storage/durable-directory.js';
 import { entryBatch, LOG_DIRECTORY, LogFixture, summarize } from './log-world.js';
 
 describe('quarantine of a corrupt log directory', () => {

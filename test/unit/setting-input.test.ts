@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { formatConfig, resolveConfig } from '../../node/config.js';
+import { formatConfig, resolveConfig } from '../../node/config/config.js';
 import { formatQuantity, parseQuantity, unitOf } from '../../protocol/config/quantity.js';
 import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../protocol/config/settings.js';
 import { parseConfig } from '../../tui/cluster/config.js';

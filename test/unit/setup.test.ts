@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { explainNativeError, GLIBC_MIN, GLIBCXX_MIN } from '../../node/native-error.js';
-import { validateSetting } from '../../node/setting-values.js';
+import { validateSetting } from '../../node/config/setting-values.js';
+import { explainNativeError, GLIBC_MIN, GLIBCXX_MIN } from '../../node/runtime/native-error.js';
+import { formatConfigFile } from '../../node/setup/config-files.js';
 import { checkUnused, clearData, isNodeDirectory } from '../../node/setup/data-directory.js';
-import { formatConfigFile } from '../../node/setup/files.js';
 import { withCluster } from '../../node/setup/operator.js';
 import { chooseAddress, validateOptions } from '../../node/setup/plan.js';
-import { renderUnit, type UnitOptions } from '../../node/setup/unit.js';
+import { renderUnit, type UnitOptions } from '../../node/setup/systemd-unit.js';
 import { formatJoinInstructions } from '../../protocol/client/admin/invitation.js';
 import { SETTINGS } from '../../protocol/config/settings.js';
 

@@ -1,6 +1,6 @@
 /** Tests how a node schedules requests fairly among its users. */
 import { expect } from 'chai';
-import { FairScheduler, UserShare } from '../../node/network/sharing.js';
+import { FairScheduler, UserShare } from '../../node/network/fair-scheduler.js';
 
 /** Maximum requests in flight for one user while other users are active. */
 const IN_FLIGHT_MAX = 64;

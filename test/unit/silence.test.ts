@@ -1,7 +1,7 @@
 /** Tests the idle timeout of authenticated client connections. */
 import { expect } from 'chai';
 import { ClientRegistry } from '../../node/network/clients.js';
-import { IdleTimeout } from '../../node/network/silence.js';
+import { IdleTimeout } from '../../node/network/idle-timeout.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { accept, dial } from '../../protocol/wire/connection.js';
 import { ADDRESS, hello, welcome } from './greetings.js';

@@ -1,7 +1,7 @@
 /** Tests that the simulated state store meets the state store contract, and loses only what the real store can lose. */
 import { expect } from 'chai';
-import type { StateStore } from '../../node/world/state-store.js';
-import type { Callback } from '../../node/world/world.js';
+import type { Callback } from '../../node/environment/environment.js';
+import type { StateStore } from '../../node/environment/state-store.js';
 import { DiskFaults } from '../simulation/faults.js';
 import { SimulatedStateStores } from '../simulation/state-stores.js';
 import { toPromise } from './files-compliance.js';

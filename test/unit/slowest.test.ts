@@ -1,8 +1,8 @@
 /** Tests the list of the last hour's slowest commands, and the breakdown of what each waited for. */
 import { expect } from 'chai';
-import { SLOWEST_MAX, SlowestItems } from '../../node/counts/slowest.js';
 import type { EntryTimes } from '../../node/raft/view.js';
 import { isForegroundOperation, longestWaits } from '../../node/replicas/slow-command.js';
+import { SLOWEST_MAX, SlowestItems } from '../../node/stats/slowest-items.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 
 const MINUTE = 60_000;

@@ -1,9 +1,9 @@
 /** Tests splitting a snapshot's rows into chunks for another member, and reassembling them. */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { forEachPackedRow } from '../../node/environment/packed-rows.js';
+import type { RowReader, StoredRow } from '../../node/environment/state-store.js';
 import { RowAssembler, SnapshotChunker } from '../../node/snapshots/chunks.js';
-import { forEachPackedRow } from '../../node/world/packed-rows.js';
-import type { RowReader, StoredRow } from '../../node/world/state-store.js';
 
 const CHUNK_BYTES = 128 << 10;
 

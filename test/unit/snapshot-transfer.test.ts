@@ -1,10 +1,10 @@
 /** Tests a snapshot transfer between two nodes whose messages are lost, duplicated and reordered. */
 import { expect } from 'chai';
 
-import { ROWS_VERSION } from '../../node/services/part.js';
+import { ROWS_VERSION } from '../../node/engine/tables/row-store.js';
+import type { StateStore, StoredRow, StoreTransaction } from '../../node/environment/state-store.js';
 import { SnapshotReceiver } from '../../node/snapshots/receiver.js';
 import { SnapshotSender } from '../../node/snapshots/sender.js';
-import type { StateStore, StoredRow, StoreTransaction } from '../../node/world/state-store.js';
 import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 
 const ROW_BYTES = 100_000;

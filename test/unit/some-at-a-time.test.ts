@@ -1,6 +1,6 @@
 /** Tests running asynchronous tasks with a concurrency limit. */
 import { expect } from 'chai';
-import { forEachLimited } from '../../node/world/done.js';
+import { forEachLimited } from '../../node/environment/callbacks.js';
 
 describe('iteration with a concurrency limit', () => {
   const items = Array.from({ length: 100_000 }, (_, i) => i);

@@ -1,7 +1,7 @@
 /** Tests that the buffers of one checkpoint are reused for the next checkpoint, and then freed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { RowBufferPool } from '../../node/storage/spare-memory.js';
+import { RowBufferPool } from '../../node/storage/row-buffer-pool.js';
 
 const createBuffers = (count: number, bytes = 1 << 20) => Array.from({ length: count }, () => new ArrayBuffer(bytes));
 /** Counts the buffers that are not freed. A freed buffer has length 0. */

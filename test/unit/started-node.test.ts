@@ -1,7 +1,7 @@
 /** Tests how a node responds to clients before it has loaded its state and caught up. */
 import { expect } from 'chai';
 import type { ClientConnection } from '../../node/network/clients.js';
-import { type RequestHandlers, serveRequest } from '../../node/requests/requests.js';
+import { type RequestHandlers, serveRequest } from '../../node/requests/dispatch.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';

@@ -6,7 +6,7 @@ import {
   isOlderCopy,
   versionOfBootId,
   withNewBootId,
-} from '../../node/storage/starts.js';
+} from '../../node/storage/boot-ids.js';
 import { seededRandom } from '../simulation/time.js';
 
 const random = seededRandom(1);

@@ -7,13 +7,13 @@ import { fileURLToPath } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
+import type { File, FileSystem } from '../../node/environment/environment.js';
+import { RowPacker } from '../../node/environment/packed-rows.js';
+import { realFileSystem } from '../../node/environment/real-file-system.js';
+import type { StateStore, StateStoreProvider } from '../../node/environment/state-store.js';
 import { openLmdb } from '../../node/storage/lmdb.js';
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
-import { addChecksum, FORMAT_KEY, metadataKey, rowKey } from '../../node/storage/store-rows.js';
-import { RowPacker } from '../../node/world/packed-rows.js';
-import { realFileSystem } from '../../node/world/real-files.js';
-import type { StateStore, StateStoreProvider } from '../../node/world/state-store.js';
-import type { File, FileSystem } from '../../node/world/world.js';
+import { addChecksum, FORMAT_KEY, metadataKey, rowKey } from '../../node/storage/store-format.js';
 import { errorCodeOf, toPromise } from './files-compliance.js';
 import { describeStoreContract, packRows, type StoreFixture } from './store-compliance.js';
 

@@ -3,7 +3,7 @@
  */
 import assert from 'node:assert';
 import { expect } from 'chai';
-import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../node/observe/status.js';
+import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../node/monitoring/status-feed.js';
 import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
 import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 

@@ -1,6 +1,6 @@
 /** Tests the record of when an increasing index reached each value: a few rows when idle, a full second under load. */
 import { expect } from 'chai';
-import { IndexTimeline } from '../../node/raft/steps.js';
+import { IndexTimeline } from '../../node/raft/index-timeline.js';
 
 describe('timestamps of an increasing log index', () => {
   it('returns the time at which a value was first reached', () => {

@@ -1,9 +1,14 @@
 /** The contract test suite that both the real and the simulated state store must pass. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';
-import type { StateStore, StateStoreProvider, StoredRow, StoreTransaction } from '../../node/world/state-store.js';
-import type { Callback } from '../../node/world/world.js';
+import type { Callback } from '../../node/environment/environment.js';
+import { ROW_KEY_BYTES_MAX, RowPacker } from '../../node/environment/packed-rows.js';
+import type {
+  StateStore,
+  StateStoreProvider,
+  StoredRow,
+  StoreTransaction,
+} from '../../node/environment/state-store.js';
 import { errorCodeOf } from './files-compliance.js';
 
 /** A state store implementation, with the hooks that the contract tests need. */

@@ -3,9 +3,9 @@
  * `exit`, `throw` or `kill`.
  */
 
+import { RowPacker } from '../../node/environment/packed-rows.js';
+import { realFileSystem } from '../../node/environment/real-file-system.js';
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
-import { RowPacker } from '../../node/world/packed-rows.js';
-import { realFileSystem } from '../../node/world/real-files.js';
 
 const ROWS = 200_000;
 

@@ -4,11 +4,11 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { CheckpointView } from '../../node/services/cut.js';
-import { numberKey, stringKey, tupleKey } from '../../node/services/keys.js';
-import { numberRow, type RowCodec } from '../../node/services/stored-table.js';
-import type { Table } from '../../node/services/table.js';
-import { BadRow, Tables } from '../../node/services/tables.js';
+import type { CheckpointView } from '../../node/engine/tables/checkpoint-view.js';
+import { numberRow, type RowCodec } from '../../node/engine/tables/stored-table.js';
+import type { Table } from '../../node/engine/tables/table.js';
+import { numberKey, stringKey, tupleKey } from '../../node/engine/tables/table-keys.js';
+import { BadRow, Tables } from '../../node/engine/tables/tables.js';
 import { u32 } from '../../protocol/encoding/fields.js';
 import { loadRows, StrictTables, unpackRows } from './strict-tables.js';
 

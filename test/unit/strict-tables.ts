@@ -8,13 +8,13 @@
  * Messages are compared individually instead of by row, because the message store decides which messages share a row.
  */
 
-import { VALUES_TABLE } from '../../node/services/cache/entries.js';
-import { CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
-import type { KeyCodec } from '../../node/services/keys.js';
-import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
-import { DEDUP_IDS_TABLE } from '../../node/services/queues/recent-ids.js';
-import { type RowCodec, StoredTable } from '../../node/services/stored-table.js';
-import { Tables } from '../../node/services/tables.js';
+import { CheckpointView, keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
+import { type RowCodec, StoredTable } from '../../node/engine/tables/stored-table.js';
+import type { KeyCodec } from '../../node/engine/tables/table-keys.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { VALUES_TABLE } from '../../node/services/cache/key-store.js';
+import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/message-store.js';
+import { DEDUP_IDS_TABLE } from '../../node/services/queues/dedup-window.js';
 import { encode } from '../../protocol/encoding/codec.js';
 
 /** The contents of a state store, with keys and values in hex. */

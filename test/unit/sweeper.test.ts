@@ -1,7 +1,7 @@
 /** Tests that shards remove the lanes of ended sessions, and keep the lanes of live or not yet known sessions. */
 import { expect } from 'chai';
+import { encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 

@@ -1,7 +1,7 @@
 /** Tests that encoded row keys sort in the same order as the keys, and decode to the original keys. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { type KeyCodec, numberKey, pairKey, stringKey, tupleKey } from '../../node/services/keys.js';
+import { type KeyCodec, numberKey, pairKey, stringKey, tupleKey } from '../../node/engine/tables/table-keys.js';
 
 const number = fc.oneof(
   fc.nat(3),

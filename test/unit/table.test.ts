@@ -1,8 +1,8 @@
 /** Tests that an in-memory table behaves like a sorted list of rows, and stays fast when it is used as a queue. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { type Compare, compareNumbers, comparePairs, compareStrings } from '../../node/services/keys.js';
-import { createIndex, type SortedIndex } from '../../node/services/table.js';
+import { createIndex, type SortedIndex } from '../../node/engine/tables/table.js';
+import { type Compare, compareNumbers, comparePairs, compareStrings } from '../../node/engine/tables/table-keys.js';
 
 /** A naive reference table that scans all rows on every call. */
 class ReferenceTable<K, V> {

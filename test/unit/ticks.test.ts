@@ -1,7 +1,7 @@
 /** Tests ticks: a wait times out in an idle Raft group, even during a leadership transfer. */
 import { expect } from 'chai';
+import { encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { decode } from '../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from './groups-world.js';
 import { commandEnvelope } from './replica.js';

@@ -1,7 +1,7 @@
 /** Tests that an oversized argument is rejected with its specific error code instead of INVALID. */
 import { expect } from 'chai';
-import { encodeCommandEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
+import { encodeCommandEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { openEntry } from './entries.js';
 import { commandEnvelope, encodeArgument, responseOf } from './replica.js';

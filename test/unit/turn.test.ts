@@ -3,7 +3,7 @@
  * counts.
  */
 import { expect } from 'chai';
-import { MainLoop } from '../../node/turn.js';
+import { MainLoop } from '../../node/server/main-loop.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { VirtualTime } from './virtual-time.js';
 

@@ -1,7 +1,7 @@
 /** Tests the limit on memory for changed rows that no checkpoint has written yet. */
 import { expect } from 'chai';
+import { encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { GroupsFixture } from './groups-world.js';
 import { commandEnvelope } from './replica.js';
 

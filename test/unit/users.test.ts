@@ -1,8 +1,8 @@
 /** Tests the users in the coordination group, and their secrets, of which the cluster stores only hashes. */
 import { expect } from 'chai';
-import { encodeCommandEntry } from '../../node/services/entry.js';
-import { createCoordinationMachine } from '../../node/services/machines.js';
-import { Tables } from '../../node/services/tables.js';
+import { encodeCommandEntry } from '../../node/engine/log-entries.js';
+import { Tables } from '../../node/engine/tables/tables.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { generateSecret, hashSecret, parseSecret } from '../../protocol/secrets/secret.js';

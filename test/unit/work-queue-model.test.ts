@@ -1,9 +1,9 @@
 /** Tests work queues against a reference model, and that a replica restored from a checkpoint has identical state. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import { createShardMachine } from '../../node/services/machines.js';
+import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { responseOf, TestReplica } from './replica.js';
 import { loadRows, StrictTables } from './strict-tables.js';

@@ -3,10 +3,10 @@
  * worker fails.
  */
 import { expect } from 'chai';
-import { createShardMachine } from '../../node/services/machines.js';
+import { writeDeliveries } from '../../node/engine/fast-codec.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { backoffDelay } from '../../node/services/queues/settlement.js';
-import { Tables } from '../../node/services/tables.js';
-import { writeDeliveries } from '../../node/services/values.js';
+import { createShardMachine } from '../../node/state-machine/create-machines.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { responseOf, TestReplica } from './replica.js';

@@ -1,10 +1,10 @@
 /** A shard with the queue `jobs`, and helpers for the commands of producers and workers. */
-import { encodeSweepEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import type { ApplyResult } from '../../node/services/group-machine.js';
-import type { Outcome } from '../../node/services/machine.js';
-import { createShardMachine, ServiceCounts } from '../../node/services/machines.js';
+import { encodeSweepEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
+import type { Outcome } from '../../node/engine/service.js';
+import { Tables } from '../../node/engine/tables/tables.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
-import { Tables } from '../../node/services/tables.js';
+import { createShardMachine, ServiceCounts } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { responseOf, TestReplica } from './replica.js';

@@ -1,7 +1,7 @@
 /** The rows that a shard stores for each cache key, and their codecs. */
 import { bytes, type Field, FieldError, flag, list, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { plainRow, type RowCodec } from '../stored-table.js';
+import { plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
 
 /** Each writer's last write to a key, for deduplication: [session, write number, resulting version]. */
 export type LastWrites = readonly (readonly [session: number, number: number, version: number])[];

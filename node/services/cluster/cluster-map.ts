@@ -14,8 +14,8 @@ import {
   type ZoneLookup,
 } from '../../../protocol/schema/primitives/replication.js';
 import { CLUSTER_SERVICE } from '../../../protocol/schema/services/cluster.js';
-import type { InternalEntry } from '../entry.js';
-import { stringKey } from '../keys.js';
+import type { InternalEntry } from '../../engine/log-entries.js';
+import { fillPage, listAllOrReject } from '../../engine/paging.js';
 import {
   type Handlers,
   type Outcome,
@@ -24,11 +24,11 @@ import {
   rejection,
   result,
   type Service,
-} from '../machine.js';
-import { fillPage, listAllOrReject } from '../paging.js';
-import type { RowCodec } from '../stored-table.js';
-import type { Table } from '../table.js';
-import type { Tables } from '../tables.js';
+} from '../../engine/service.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { stringKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 import { type Member, type MemberLimits, MemberTable } from './members.js';
 import { type Placement, PlacementTable } from './placements.js';
 

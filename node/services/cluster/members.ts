@@ -14,12 +14,12 @@ import {
   NODE_ID_RULE,
 } from '../../../protocol/schema/services/cluster.js';
 import { isPrintable, isPrintableAscii } from '../../../protocol/util/printable.js';
-import type { JoiningNode } from '../entry.js';
-import { compareStrings, stringKey } from '../keys.js';
-import { type Outcome, type ResourceUsage, rejection, result } from '../machine.js';
-import type { RowCodec } from '../stored-table.js';
-import { createIndex, type SortedIndex, type Table } from '../table.js';
-import type { Tables } from '../tables.js';
+import type { JoiningNode } from '../../engine/log-entries.js';
+import { type Outcome, type ResourceUsage, rejection, result } from '../../engine/service.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 
 export interface Member {
   readonly id: string;

@@ -5,11 +5,11 @@
 import { flag, list, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { shardGroupNames } from '../../../protocol/schema/shards.js';
-import type { ShardMove } from '../entry.js';
-import { compareStrings, stringKey } from '../keys.js';
-import type { RowCodec } from '../stored-table.js';
-import type { Table } from '../table.js';
-import type { Tables } from '../tables.js';
+import type { ShardMove } from '../../engine/log-entries.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 
 export interface Placement {
   readonly group: string;

@@ -2,7 +2,7 @@
 import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/schema/services/files.js';
-import { plainRow, type RowCodec } from '../stored-table.js';
+import { plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
 
 /** A version of a file. Never changed in place. */
 export interface VersionRow {

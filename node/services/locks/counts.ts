@@ -1,8 +1,8 @@
 /** Lock metrics since this process started. The state machine's behaviour never depends on them. */
 import { Histogram } from '../../../protocol/util/histogram.js';
 import { ContentionTracker } from './contention.js';
+import type { Hold, LockRequest } from './model.js';
 import type { Mode } from './modes.js';
-import type { Hold, LockRequest } from './rows.js';
 
 /** The result of a lock request, for metrics. `granted`: without waiting. `waited`: granted after a wait. */
 export type AcquireResult = 'granted' | 'waited' | 'would_block' | 'timeout' | 'deadlock' | 'refused';

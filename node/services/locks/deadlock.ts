@@ -13,8 +13,8 @@
  * search finds a shortest one.
  */
 import { getOrInsert } from '../../../protocol/util/maps.js';
+import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from './model.js';
 import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
-import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from './rows.js';
 
 /** The owner of `item` waits for `blocker`, which holds the lock in `heldMode`, or is ahead in the queue (mode 0). */
 export interface WaitEdge {

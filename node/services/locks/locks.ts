@@ -2,7 +2,8 @@
 
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
-import type { HoldClaim, WaitClaim } from '../claims.js';
+import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import { ListingScope } from '../../engine/listing-scope.js';
 import type {
   ArgumentReaders,
   Command,
@@ -13,18 +14,17 @@ import type {
   Position,
   ResourceUsage,
   Service,
-} from '../machine.js';
-import { ListingScope } from '../scope.js';
-import type { Tables } from '../tables.js';
-import { AcquireHandler } from './asking.js';
+} from '../../engine/service.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import { AcquireHandler } from './acquire-handler.js';
 import { LockCounts } from './counts.js';
-import { ReleaseHandler } from './ending.js';
-import { type ApplyContext, GrantRules } from './granting.js';
-import { LockQueries, type LockView } from './listing.js';
+import { type ApplyContext, GrantRules } from './grant-rules.js';
+import { LockEvents } from './lock-events.js';
+import { findHold, LOCK_LIMITS, type LockLimits } from './model.js';
 import type { Mode } from './modes.js';
-import { LockEvents } from './news.js';
-import { type ClientNameLookup, LockRejections } from './refusals.js';
-import { findHold, LOCK_LIMITS, type LockLimits } from './rows.js';
+import { LockQueries, type LockView } from './queries.js';
+import { type ClientNameLookup, LockRejections } from './rejections.js';
+import { ReleaseHandler } from './release-handler.js';
 import { LockState } from './state.js';
 import { decodeAcquire, decodeRelease } from './wire.js';
 

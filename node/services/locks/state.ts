@@ -1,11 +1,10 @@
 /** The tables of the lock service and their derived indexes. Changes all rows as `GrantRules` decides. */
 import { addCount } from '../../../protocol/util/maps.js';
-import { compareStrings, pairKey, stringKey, tupleKey } from '../keys.js';
-import { RecentNames } from '../recent-names.js';
-import type { Table } from '../table.js';
-import { BadRow, type Tables } from '../tables.js';
-import { EXCLUSIVE, type Mode, SHARED, UPDATE } from './modes.js';
-import { LockWaitQueue } from './queue.js';
+import { RecentNames } from '../../engine/recent-names.js';
+import type { Table } from '../../engine/tables/table.js';
+import { compareStrings, pairKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import { BadRow, type Tables } from '../../engine/tables/tables.js';
+import { LockDeadlines } from './deadlines.js';
 import {
   type Hold,
   holdIndexOf,
@@ -15,10 +14,11 @@ import {
   NO_REQUESTS,
   newLock,
   newOwner,
-} from './rows.js';
-import { HOLD_ROW, type HoldKey, LOCK_ROW, OWNER_ROW, REQUEST_ROW } from './tables.js';
-import { LockDeadlines } from './timetable.js';
-import { TokenTracker } from './tokens.js';
+} from './model.js';
+import { EXCLUSIVE, type Mode, SHARED, UPDATE } from './modes.js';
+import { HOLD_ROW, type HoldKey, LOCK_ROW, OWNER_ROW, REQUEST_ROW } from './row-formats.js';
+import { TokenTracker } from './token-tracker.js';
+import { LockWaitQueue } from './wait-queue.js';
 
 type Pair = readonly [number, number];
 

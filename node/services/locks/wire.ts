@@ -7,8 +7,8 @@ import { MsgpackReader } from '../../../protocol/encoding/reader.js';
 import { createScratch, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { LOCK_LIMITS, type Lock, type RequestItem } from './model.js';
 import type { Mode } from './modes.js';
-import { LOCK_LIMITS, type Lock, type RequestItem } from './rows.js';
 
 const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;

@@ -1,8 +1,9 @@
 /** A queue's messages of one priority, in pages sorted by ID. Lookup is O(1) for the first, binary for the rest. */
-import { MessagePage, NEW_RECORD, type StateRecord } from './chunk.js';
-import { StoreContext } from './ledger.js';
-import { STATES } from './states.js';
-import { type QueueTotals, StateCounts } from './tally.js';
+
+import { type QueueTotals, StateCounts } from './counts.js';
+import { MessagePage, NEW_RECORD, type StateRecord } from './message-page.js';
+import { STATES } from './state-bits.js';
+import { StoreContext } from './store-context.js';
 
 /** Locates a message. Valid only until a message is added to or removed from its backlog. */
 export interface MessageLocation {

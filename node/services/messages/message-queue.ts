@@ -1,12 +1,12 @@
 /** The messages of one queue, in one backlog per priority. The highest priority is delivered first. */
 import { PRIORITY } from '../../../protocol/schema/services/queues.js';
-import { compareNumbers } from '../keys.js';
-import { createIndex, type SortedIndex } from '../table.js';
+import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
+import { compareNumbers } from '../../engine/tables/table-keys.js';
 import { Backlog, type LocatedMessage, type MessageLocation } from './backlog.js';
-import { type MessagePage, NEW_RECORD, type StateRecord } from './chunk.js';
-import type { StoreContext } from './ledger.js';
-import { STATES } from './states.js';
-import { type MessageVolume, QueueTotals } from './tally.js';
+import { type MessageVolume, QueueTotals } from './counts.js';
+import { type MessagePage, NEW_RECORD, type StateRecord } from './message-page.js';
+import { STATES } from './state-bits.js';
+import type { StoreContext } from './store-context.js';
 
 /** Separates the queue name from a non-default priority in a backlog name. Queue names cannot contain it. */
 const PRIORITY_SEPARATOR = '\u0002';

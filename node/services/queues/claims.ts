@@ -1,12 +1,12 @@
 /** Lists what sessions wait for and hold in queues, so that it can be revoked if their user loses a permission. */
 
 import { readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
-import type { HoldClaim, WaitClaim } from '../claims.js';
-import type { Effects, Position } from '../machine.js';
-import type { MessageStore } from '../messages/messages.js';
-import type { WaitQueues } from '../waiters.js';
+import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import type { Effects, Position } from '../../engine/service.js';
+import type { WaitQueues } from '../../engine/wait-queues.js';
+import type { MessageStore } from '../messages/message-store.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
 import { releaseJob } from './settlement.js';
-import type { MessageLifecycle } from './stock.js';
 
 export function* queueWaitClaims(
   sessions: ReadonlySet<number>,

@@ -1,6 +1,6 @@
 /** Queue metrics since this process started. The state machine's behaviour never depends on them. */
 
-import { MessageLatencies } from './times.js';
+import { MessageLatencies } from './latencies.js';
 
 /** Why a delivery failed: the worker reported a failure, the visibility timeout expired, or the session ended. */
 export const FAILURE_CAUSES = ['nack', 'timeout', 'lost'] as const;

@@ -1,5 +1,7 @@
 /** Delivers messages within a queue's limits, and tracks each delivery until its session confirms or cancels it. */
-import type { Instant } from '../machine.js';
+
+import { RULES_V4 } from '../../engine/rules.js';
+import type { Instant } from '../../engine/service.js';
 import type { LocatedMessage, MessageLocation } from '../messages/backlog.js';
 import type { MessageQueue } from '../messages/message-queue.js';
 import {
@@ -10,9 +12,8 @@ import {
   STATES,
   stateOf,
   withState,
-} from '../messages/states.js';
-import { RULES_V4 } from '../rules.js';
-import type { MessageLifecycle } from './stock.js';
+} from '../messages/state-bits.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
 
 interface Recipient {
   readonly session: number;

@@ -1,11 +1,11 @@
 /** Tracks commands that wait for job events, and limits how many of them one log entry responds to. */
 import { either, flag, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
-import { compareStrings } from '../keys.js';
-import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../machine.js';
-import { RULES_V4 } from '../rules.js';
-import { createIndex, type SortedIndex } from '../table.js';
-import type { Tables } from '../tables.js';
-import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
+import { RULES_V4 } from '../../engine/rules.js';
+import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../../engine/service.js';
+import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
+import { compareStrings } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../../engine/wait-queues.js';
 
 /** Limits on the listeners that one log entry responds to, by count and bytes. The next entry continues. */
 const BATCH_LISTENERS_MAX = 1000;

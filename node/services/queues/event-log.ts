@@ -3,12 +3,12 @@ import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { bitmapHasId, hasIdBitmap } from '../../../protocol/schema/job-ids.js';
 import { JOB_EVENTS, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
-import { stringKey, type TupleKey, tupleKey } from '../keys.js';
-import type { PagedIndex, PagedRowCodec } from '../paged-table.js';
-import { openPagedV5 } from '../paged-v5.js';
-import { numberRow, plainRow } from '../stored-table.js';
-import type { SortedIndex } from '../table.js';
-import type { Tables } from '../tables.js';
+import type { PagedIndex, PagedRowCodec } from '../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../engine/tables/paged-v5.js';
+import { numberRow, plainRow } from '../../engine/tables/stored-table.js';
+import type { SortedIndex } from '../../engine/tables/table.js';
+import { stringKey, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 
 const PROGRESS = JOB_EVENTS.indexOf('progress');
 const COMPLETED = JOB_EVENTS.indexOf('completed');

@@ -5,7 +5,8 @@ import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../protocol/schema/job-ids.js';
 import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
-import { stringKey, tupleKey } from '../keys.js';
+import { fillPage } from '../../engine/paging.js';
+import { RULES_V4 } from '../../engine/rules.js';
 import {
   type Command,
   type Effects,
@@ -16,12 +17,11 @@ import {
   rejection,
   result,
   TOO_MANY_PENDING,
-} from '../machine.js';
-import { fillPage } from '../paging.js';
-import { RULES_V4 } from '../rules.js';
-import type { RowCodec } from '../stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
-import type { Tables } from '../tables.js';
+} from '../../engine/service.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 import { EventListeners, type JobEventListener } from './event-listeners.js';
 import { JobEventLog, spanOf } from './event-log.js';
 import type { QueueLimits } from './limits.js';

@@ -4,10 +4,10 @@
  */
 
 import { tuple, u53 } from '../../../protocol/encoding/fields.js';
-import { type TupleKey, tupleKey } from '../keys.js';
-import type { RowCodec } from '../stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
-import type { Tables } from '../tables.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 
 export interface GroupHold {
   readonly session: number;

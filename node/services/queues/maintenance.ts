@@ -1,12 +1,12 @@
 /** Changes messages without a receipt: redrives, purges, removals and the repair of invalid priorities. */
 import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
-import type { Instant } from '../machine.js';
-import { NEW_RECORD } from '../messages/chunk.js';
+import { RULES_V4 } from '../../engine/rules.js';
+import type { Instant } from '../../engine/service.js';
+import { NEW_RECORD } from '../messages/message-page.js';
 import type { MessageQueue } from '../messages/message-queue.js';
-import { BLOCKED_DUE_TIME, resetFailures, STATES, withState } from '../messages/states.js';
-import { RULES_V4 } from '../rules.js';
+import { BLOCKED_DUE_TIME, resetFailures, STATES, withState } from '../messages/state-bits.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
 import { STATE_MASKS, stateNameAt } from './state-names.js';
-import type { MessageLifecycle } from './stock.js';
 
 /** Maximum number of messages, and of body bytes, that one call of `repairPriorities` moves. */
 const REPAIRED_MAX = 1000;

@@ -8,10 +8,24 @@ import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
 import { ACK_STATUS, DEFAULT_QUEUE, PRIORITY, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
-import type { HoldClaim, WaitClaim } from '../claims.js';
-import type { InternalEntry } from '../entry.js';
-import { compareStrings } from '../keys.js';
-import { RESPONSE_FORGOTTEN } from '../lanes.js';
+import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import {
+  type DeliveryTuple,
+  FALSE_VALUE,
+  NULL_VALUE,
+  readBytes,
+  readInteger,
+  TRUE_VALUE,
+  writeDeliveries,
+  writeInteger,
+  writeMessage,
+} from '../../engine/fast-codec.js';
+import { RESPONSE_FORGOTTEN } from '../../engine/lanes.js';
+import { ListingScope } from '../../engine/listing-scope.js';
+import type { InternalEntry } from '../../engine/log-entries.js';
+import { rejectMalformed } from '../../engine/operation-dispatcher.js';
+import { RecentNames } from '../../engine/recent-names.js';
+import { RULES_V4 } from '../../engine/rules.js';
 import {
   type ArgumentReaders,
   type Command,
@@ -30,28 +44,16 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
   type UnplannedSchedule,
-} from '../machine.js';
-import { CLOCKS } from '../messages/ledger.js';
-import { MESSAGES_TABLE, MessageStore } from '../messages/messages.js';
-import { failuresOf } from '../messages/states.js';
-import { rejectMalformed } from '../operations.js';
-import { RecentNames } from '../recent-names.js';
-import { RULES_V4 } from '../rules.js';
-import { ListingScope } from '../scope.js';
-import type { Tables } from '../tables.js';
-import {
-  type DeliveryTuple,
-  FALSE_VALUE,
-  NULL_VALUE,
-  readBytes,
-  readInteger,
-  TRUE_VALUE,
-  writeDeliveries,
-  writeInteger,
-  writeMessage,
-} from '../values.js';
-import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
+} from '../../engine/service.js';
+import { compareStrings } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../../engine/wait-queues.js';
+import { MESSAGES_TABLE, MessageStore } from '../messages/message-store.js';
+import { failuresOf } from '../messages/state-bits.js';
+import { CLOCKS } from '../messages/store-context.js';
+import { QueueCapacity } from './capacity.js';
 import { queueHoldClaims, queueWaitClaims } from './claims.js';
+import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands } from './commands.js';
 import { QueueCounts } from './counts.js';
 import {
   allowedDeliveries,
@@ -65,6 +67,9 @@ import {
 } from './dispatch.js';
 import { isBasicEvent } from './events.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
+import { repairPriorities } from './maintenance.js';
+import { MessageLifecycle } from './message-lifecycle.js';
+import type { DeliveryChoice } from './poison-quarantine.js';
 import {
   blockedCountField,
   getJobStatus,
@@ -76,15 +81,15 @@ import {
   queueStatsRow,
   RESPONSE_BYTES_MAX,
   toQueueView,
-} from './listing.js';
-import { CONSUME_MODES, type ConsumeRequest, UnconfirmedDeliveries, type UnconfirmedDelivery } from './loans.js';
-import { repairPriorities } from './maintenance.js';
-import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands } from './orders.js';
-import type { DeliveryChoice } from './returned.js';
-import { QueueCapacity } from './room.js';
+} from './queries.js';
 import { Schedules } from './schedules.js';
 import { checkReceipt, failJob, fireTimer, recoverJob } from './settlement.js';
-import { MessageLifecycle } from './stock.js';
+import {
+  CONSUME_MODES,
+  type ConsumeRequest,
+  UnconfirmedDeliveries,
+  type UnconfirmedDelivery,
+} from './unconfirmed-deliveries.js';
 import { decodeAck, decodeBatch, decodeConsume, decodeProduce } from './wire.js';
 
 const { limits: declaredLimits } = QUEUE_SERVICE;

@@ -10,16 +10,16 @@
 import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import type { InternalEntry, PlannedRun, WallPlannedRun } from '../entry.js';
-import { stringKey, type TupleKey, tupleKey } from '../keys.js';
-import { type Instant, type Outcome, type Position, rejection, type UnplannedSchedule } from '../machine.js';
-import type { PagedIndex, PagedRowCodec } from '../paged-table.js';
-import { openPagedV5 } from '../paged-v5.js';
-import { RULES_V4 } from '../rules.js';
-import { numberRow } from '../stored-table.js';
-import type { SortedIndex } from '../table.js';
-import { earliest } from '../table.js';
-import type { Tables } from '../tables.js';
+import type { InternalEntry, PlannedRun, WallPlannedRun } from '../../engine/log-entries.js';
+import { RULES_V4 } from '../../engine/rules.js';
+import { type Instant, type Outcome, type Position, rejection, type UnplannedSchedule } from '../../engine/service.js';
+import type { PagedIndex, PagedRowCodec } from '../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../engine/tables/paged-v5.js';
+import { numberRow } from '../../engine/tables/stored-table.js';
+import type { SortedIndex } from '../../engine/tables/table.js';
+import { earliest } from '../../engine/tables/table.js';
+import { stringKey, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 
 /** A run that is more overdue than this counts as missed: the cluster was down, or the shard had no leader. */
 const MISSED_AFTER_MS = 60_000;

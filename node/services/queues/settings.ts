@@ -14,13 +14,13 @@ import {
   SETTING_ENTRIES,
   toPositional,
 } from '../../../protocol/schema/services/queue-settings.js';
-import { compareStrings, stringKey } from '../keys.js';
-import { type Instant, type Outcome, rejection } from '../machine.js';
-import type { RowCodec } from '../stored-table.js';
-import type { Table } from '../table.js';
-import type { Tables } from '../tables.js';
+import { type Instant, type Outcome, rejection } from '../../engine/service.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
 import type { JobEvents } from './events.js';
-import type { RateLimiter } from './rates.js';
+import type { RateLimiter } from './rate-limiter.js';
 
 type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
 

@@ -1,17 +1,24 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
-import type { Instant } from '../machine.js';
-import { counterOf } from '../message-ids.js';
+import { RULES_V4 } from '../../engine/rules.js';
+import type { Instant } from '../../engine/service.js';
 import type { MessageLocation } from '../messages/backlog.js';
-import type { StateRecord } from '../messages/chunk.js';
+import { counterOf } from '../messages/message-ids.js';
+import type { StateRecord } from '../messages/message-page.js';
 import type { MessageQueue } from '../messages/message-queue.js';
-import type { DueMessage } from '../messages/messages.js';
-import { failuresOf, incrementFailures, isUnconfirmed, STATES, stateOf, withExpiryFlag } from '../messages/states.js';
-import { RULES_V4 } from '../rules.js';
+import type { DueMessage } from '../messages/message-store.js';
+import {
+  failuresOf,
+  incrementFailures,
+  isUnconfirmed,
+  STATES,
+  stateOf,
+  withExpiryFlag,
+} from '../messages/state-bits.js';
 import type { FailureCause } from './counts.js';
-import type { FailureDetails } from './ends.js';
-import { dueTimeAfter, type MessageLifecycle } from './stock.js';
+import type { FailureDetails } from './dead-letter-reasons.js';
+import { dueTimeAfter, type MessageLifecycle } from './message-lifecycle.js';
 
 export interface ReceiptStatus {
   /** A value of `ACK_STATUS`. */

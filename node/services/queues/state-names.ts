@@ -1,7 +1,7 @@
 /** Maps the stored states of messages to the state names that clients see. */
 import type { BasicState, MessageState } from '../../../protocol/schema/services/queues.js';
 import type { MessageLocation } from '../messages/backlog.js';
-import { BLOCKED, STATES, stateOf } from '../messages/states.js';
+import { BLOCKED, STATES, stateOf } from '../messages/state-bits.js';
 
 /** For each state name that clients see, the bit mask of the stored states that it covers. */
 export const STATE_MASKS = {

@@ -1,5 +1,5 @@
-import { tupleKey } from '../keys.js';
-import { createIndex, type SortedIndex } from '../table.js';
+import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
+import { tupleKey } from '../../engine/tables/table-keys.js';
 
 /**
  * Finds the queue that uses the most of a resource, breaking ties by name. The result depends only on the current

@@ -6,11 +6,9 @@ import { writeAccess } from '../../../protocol/schema/primitives/permissions.js'
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { SEMAPHORE_SERVICE } from '../../../protocol/schema/services/semaphores.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
-import type { HoldClaim, WaitClaim } from '../claims.js';
-import { compareStrings, stringKey, tupleKey } from '../keys.js';
-import type { ClientNameLookup } from '../locks/refusals.js';
-import { validateLockName } from '../locks/rows.js';
-import { encodeIntegers } from '../locks/wire.js';
+import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import { NULL_VALUE } from '../../engine/fast-codec.js';
+import { ResponsePage } from '../../engine/paging.js';
 import {
   type Command,
   type CommandId,
@@ -25,13 +23,15 @@ import {
   type Service,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
-} from '../machine.js';
-import { ResponsePage } from '../paging.js';
-import { numberRow, type RowCodec } from '../stored-table.js';
-import { createIndex, type SortedIndex, type Table } from '../table.js';
-import type { Tables } from '../tables.js';
-import { NULL_VALUE } from '../values.js';
-import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
+} from '../../engine/service.js';
+import { numberRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { compareStrings, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../../engine/wait-queues.js';
+import { validateLockName } from '../locks/model.js';
+import type { ClientNameLookup } from '../locks/rejections.js';
+import { encodeIntegers } from '../locks/wire.js';
 
 export type SemaphoreLimits = LimitValues<typeof SEMAPHORE_SERVICE.limits>;
 

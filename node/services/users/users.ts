@@ -16,8 +16,10 @@ import {
 } from '../../../protocol/schema/services/users.js';
 import { USER_NAME_PATTERN, USER_NAME_RULE } from '../../../protocol/secrets/secret.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
-import type { Revocation } from '../entry.js';
-import { stringKey } from '../keys.js';
+import type { Revocation } from '../../engine/log-entries.js';
+import { rejectMalformed } from '../../engine/operation-dispatcher.js';
+import { ResponsePage } from '../../engine/paging.js';
+import { RULES_V4 } from '../../engine/rules.js';
 import {
   type Handlers,
   type Outcome,
@@ -26,14 +28,12 @@ import {
   rejection,
   result,
   type Service,
-} from '../machine.js';
-import { rejectMalformed } from '../operations.js';
-import { ResponsePage } from '../paging.js';
-import { RULES_V4 } from '../rules.js';
-import type { SessionService } from '../sessions.js';
-import type { RowCodec } from '../stored-table.js';
-import type { Table } from '../table.js';
-import type { Tables } from '../tables.js';
+} from '../../engine/service.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { stringKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import type { SessionService } from '../sessions/sessions.js';
 
 /** Immutable: every change to a user creates a new object. */
 export interface User {

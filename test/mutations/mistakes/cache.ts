@@ -1,11 +1,11 @@
 /** Cache mutations: writes that are visible too early, cache lines with two owners, and writes lost with a node. */
 import type { DirectedTest, Mutation } from '../mutation.js';
 
-const BACKUPS = 'node/cache/backups.ts';
+const BACKUPS = 'node/cache/backup-records.ts';
 const CONTROLLER = 'protocol/coherence/controller.ts';
 const HOST = 'protocol/client/cache/host.ts';
-const BACKUP_REPLICATION = 'node/cache/keeping.ts';
-const LINES = 'node/services/cache/lines.ts';
+const BACKUP_REPLICATION = 'node/cache/backup-replication.ts';
+const LINES = 'node/services/cache/coherence-service.ts';
 
 const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/caches.test.ts', title });
 
@@ -26,7 +26,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: 'node/cache/unheard.ts',
+        file: 'node/cache/orphan-flusher.ts',
         before: '      else if (!this.#handledOwners.has(owner)) this.#flushOwner(owner);\n',
         after: '',
       },
@@ -179,7 +179,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: 'node/services/sessions.ts',
+        file: 'node/services/sessions/sessions.ts',
         before: 'if (!canDefer || !this.shouldDeferClose(id, by))',
         after: 'if (!canDefer || id > 0)',
       },
@@ -227,7 +227,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: 'node/cache/writers.ts',
+        file: 'node/cache/write-deduplicator.ts',
         before: 'const entry = writer.writes.get(number);',
         after: 'const entry = number === 0 ? writer.writes.get(number) : undefined;',
       },
@@ -335,7 +335,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: 'the ABA problem',
     edits: [
       {
-        file: 'node/services/cache/entries.ts',
+        file: 'node/services/cache/key-store.ts',
         before:
           'if (entry.version > (this.#deletedVersions.get(counter) ?? 0)) this.#deletedVersions.put(counter, entry.version);',
         after: '',

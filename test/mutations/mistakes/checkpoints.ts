@@ -4,13 +4,13 @@
 import type { Mutation } from '../mutation.js';
 
 const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';
-const MESSAGE_PAGE = 'node/services/messages/chunk.ts';
-const LANES = 'node/services/lanes.ts';
-const LOG = 'node/storage/log.ts';
-const MACHINE = 'node/services/group-machine.ts';
-const REPLAY = 'node/storage/replay.ts';
+const MESSAGE_PAGE = 'node/services/messages/message-page.ts';
+const LANES = 'node/engine/lanes.ts';
+const LOG = 'node/storage/write-ahead-log.ts';
+const MACHINE = 'node/state-machine/group-machine.ts';
+const REPLAY = 'node/storage/log-replay.ts';
 const STATE = 'node/raft/state.ts';
-const TABLE = 'node/services/stored-table.ts';
+const TABLE = 'node/engine/tables/stored-table.ts';
 
 export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
   {

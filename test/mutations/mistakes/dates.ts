@@ -1,8 +1,8 @@
 /** Wall-clock mutations: which node's clock is trusted, when timestamps are proposed, and how time may advance. */
 import type { Mutation } from '../mutation.js';
 
-const WALL_CLOCK = 'node/services/dates.ts';
-const TIMESTAMP_PROPOSER = 'node/replicas/date-teller.ts';
+const WALL_CLOCK = 'node/engine/timeline.ts';
+const TIMESTAMP_PROPOSER = 'node/replicas/timestamp-proposer.ts';
 
 export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
   {

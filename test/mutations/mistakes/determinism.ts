@@ -42,7 +42,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     test: regressionTest('has no deadline after a restart for a queue that is below its rate limit'),
     edits: [
       {
-        file: 'node/services/queues/rates.ts',
+        file: 'node/services/queues/rate-limiter.ts',
         before: 'if (earliestDeliveryTime(next_us) > time) this',
         after: 'this',
       },

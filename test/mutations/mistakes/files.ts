@@ -1,12 +1,12 @@
 /** File storage mutations: files whose contents are missing, chunks deleted too early, and versions out of order. */
 import type { Mutation } from '../mutation.js';
 
-const GARBAGE_COLLECTOR = 'node/files/collecting.ts';
-const FILE_SERVICE = 'node/services/files/files.ts';
-const VERSION_SYNC = 'node/files/upkeep.ts';
+const GARBAGE_COLLECTOR = 'node/files/garbage-collector.ts';
+const FILE_SERVICE = 'node/services/files/file-service.ts';
+const VERSION_SYNC = 'node/files/version-sync.ts';
 
 const PACKS = 'node/files/pack-files.ts';
-const CHUNK_REPLICATOR = 'node/files/spreading.ts';
+const CHUNK_REPLICATOR = 'node/files/chunk-replicator.ts';
 
 export const FILE_MUTATIONS: readonly Mutation[] = [
   {

@@ -1,17 +1,17 @@
 /** Mutations of locks, semaphores and fencing tokens, in the services and in the client library. */
 import type { Mutation } from '../mutation.js';
 
-const ACQUIRE_HANDLER = 'node/services/locks/asking.ts';
+const ACQUIRE_HANDLER = 'node/services/locks/acquire-handler.ts';
 const DEADLOCK = 'node/services/locks/deadlock.ts';
-const RELEASE_HANDLER = 'node/services/locks/ending.ts';
-const GRANT_RULES = 'node/services/locks/granting.ts';
+const RELEASE_HANDLER = 'node/services/locks/release-handler.ts';
+const GRANT_RULES = 'node/services/locks/grant-rules.ts';
 const LOCKS = 'node/services/locks/locks.ts';
 const MODES = 'node/services/locks/modes.ts';
-const ROWS = 'node/services/locks/rows.ts';
+const ROWS = 'node/services/locks/model.ts';
 const STATE = 'node/services/locks/state.ts';
 const SEMAPHORES = 'node/services/semaphores/semaphores.ts';
-const FENCES = 'node/services/fences.ts';
-const MACHINE = 'node/services/group-machine.ts';
+const FENCES = 'node/engine/fences.ts';
+const MACHINE = 'node/state-machine/group-machine.ts';
 const SESSION_HOLDS = 'protocol/client/locks/session-holds.ts';
 const SESSION = 'protocol/client/session/session.ts';
 

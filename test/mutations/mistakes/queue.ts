@@ -2,8 +2,8 @@
 import type { Mutation } from '../mutation.js';
 
 const BACKLOG = 'node/services/messages/backlog.ts';
-const LANES = 'node/services/lanes.ts';
-const MACHINE = 'node/services/group-machine.ts';
+const LANES = 'node/engine/lanes.ts';
+const MACHINE = 'node/state-machine/group-machine.ts';
 const QUEUES = 'node/services/queues/queues.ts';
 
 export const QUEUE_MUTATIONS: readonly Mutation[] = [
@@ -79,7 +79,11 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     description: 'Each replica stores its local clock reading in replicated state, so the replicas diverge.',
     source: 'etcd 3.5: members whose data differ; state machine replication, Schneider 1990',
     edits: [
-      { file: 'node/services/sessions.ts', before: 'openedAt: at.time }', after: 'openedAt: performance.now() }' },
+      {
+        file: 'node/services/sessions/sessions.ts',
+        before: 'openedAt: at.time }',
+        after: 'openedAt: performance.now() }',
+      },
     ],
   },
   {
@@ -100,7 +104,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a queue's name alone determines its shard",
     edits: [
       {
-        file: 'node/shards/queue-shards.ts',
+        file: 'node/shards/shard-check.ts',
         before: 'if (destination.group === group ||',
         after: 'if (shardCount > 0 ||',
       },

@@ -20,7 +20,11 @@ export const READ_MUTATIONS: readonly Mutation[] = [
       'A read is confirmed by a heartbeat round that was sent before the read arrived, so responses delayed by a pause confirm a stale read.',
     source: 'etcd issue 20418: the response to an earlier heartbeat confirmed a later read',
     edits: [
-      { file: 'node/raft/multi.ts', before: 'return this.#round + 1;', after: 'return Math.max(1, this.#round - 1);' },
+      {
+        file: 'node/raft/multi-raft.ts',
+        before: 'return this.#round + 1;',
+        after: 'return Math.max(1, this.#round - 1);',
+      },
     ],
   },
   {

@@ -3,9 +3,9 @@ import type { Mutation } from '../mutation.js';
 
 const DURABILITY = 'node/raft/durability.ts';
 const ENTRIES = 'node/raft/entries.ts';
-const FOLLOWING = 'node/raft/following.ts';
+const FOLLOWING = 'node/raft/follower.ts';
 const HEARTBEAT = 'node/raft/heartbeat.ts';
-const LOG = 'node/raft/log.ts';
+const LOG = 'node/raft/raft-log.ts';
 const PROGRESS = 'node/raft/progress.ts';
 const REPLICATION = 'node/raft/replication.ts';
 const STATE = 'node/raft/state.ts';

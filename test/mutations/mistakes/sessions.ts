@@ -2,10 +2,10 @@
 import type { Mutation } from '../mutation.js';
 
 const COMMANDS = 'node/requests/commands.ts';
-const LANES = 'node/services/lanes.ts';
-const MACHINE = 'node/services/group-machine.ts';
+const LANES = 'node/engine/lanes.ts';
+const MACHINE = 'node/state-machine/group-machine.ts';
 const REPLICA = 'node/replicas/replica.ts';
-const SWEEPER = 'node/leader/sweeper.ts';
+const SWEEPER = 'node/leader/session-sweeper.ts';
 const SESSION_EXPIRY = 'node/leader/session-expiry.ts';
 
 export const SESSION_MUTATIONS: readonly Mutation[] = [
@@ -194,7 +194,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       "Concord's checklist: a shard distinguishes ended sessions from live ones, even if its leader is partitioned",
     edits: [
       {
-        file: 'node/leader/out-of-touch.ts',
+        file: 'node/leader/isolation-guard.ts',
         before: 'if (inContact.length === 0) return;',
         after: 'if (inContact.length >= 0) return;',
       },

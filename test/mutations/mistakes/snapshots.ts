@@ -2,12 +2,12 @@
 import type { Mutation } from '../mutation.js';
 
 const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';
-const STATE_STORAGE = 'node/checkpoints/state-keeper.ts';
-const RAFT_LOG = 'node/raft/log.ts';
+const STATE_STORAGE = 'node/checkpoints/state-storage.ts';
+const RAFT_LOG = 'node/raft/raft-log.ts';
 const RAFT_REPAIR = 'node/raft/repair.ts';
 const RAFT_SNAPSHOTS = 'node/raft/snapshots.ts';
 const RECEIVER = 'node/snapshots/receiver.ts';
-const REPAIR = 'node/checkpoints/repair.ts';
+const REPAIR = 'node/checkpoints/node-repair.ts';
 
 export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
   {
@@ -17,7 +17,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: each installed state has a new key space",
     edits: [
       {
-        file: 'node/subsystems.ts',
+        file: 'node/server/subsystems.ts',
         before: 'store.get(spaceOf(group), key)',
         after: 'store.get(checkpointMetadata.get(group)?.space ?? spaceOf(group), key)',
       },

@@ -1,11 +1,11 @@
 /** Mutations of the write-ahead log: syncing, torn writes after a power failure, corruption, and replay. */
 import type { Mutation } from '../mutation.js';
 
-const LOG = 'node/storage/log.ts';
-const RECORD = 'node/storage/record.ts';
-const RECOVER = 'node/storage/recover.ts';
-const REPLAY = 'node/storage/replay.ts';
-const SCAN = 'node/storage/scan.ts';
+const LOG = 'node/storage/write-ahead-log.ts';
+const RECORD = 'node/storage/log-format.ts';
+const RECOVER = 'node/storage/log-recovery.ts';
+const REPLAY = 'node/storage/log-replay.ts';
+const SCAN = 'node/storage/segment-scan.ts';
 const SEGMENT = 'node/storage/segment.ts';
 
 export const STORAGE_MUTATIONS: readonly Mutation[] = [

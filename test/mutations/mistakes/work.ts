@@ -1,13 +1,13 @@
 /** Job queue mutations: jobs that are lost, processed twice, or delivered to two workers concurrently. */
 import type { Mutation } from '../mutation.js';
 
-const MESSAGES = 'node/services/messages/messages.ts';
-const QUEUE_COMMANDS = 'node/services/queues/orders.ts';
-const PRODUCE_HANDLER = 'node/services/queues/producing.ts';
+const MESSAGES = 'node/services/messages/message-store.ts';
+const QUEUE_COMMANDS = 'node/services/queues/commands.ts';
+const PRODUCE_HANDLER = 'node/services/queues/produce-handler.ts';
 const QUEUE = 'node/services/messages/message-queue.ts';
 const DISPATCH = 'node/services/queues/dispatch.ts';
 const SETTLEMENT = 'node/services/queues/settlement.ts';
-const MESSAGE_LIFECYCLE = 'node/services/queues/stock.ts';
+const MESSAGE_LIFECYCLE = 'node/services/queues/message-lifecycle.ts';
 
 export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
   {
@@ -58,7 +58,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       {
         file: QUEUE_COMMANDS,
         before: 'if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);',
-        after: 'if (location !== undefined && code === ACK_STATUS.done) completeJob(this.#lifecycle, queue, location, at);',
+        after:
+          'if (location !== undefined && code === ACK_STATUS.done) completeJob(this.#lifecycle, queue, location, at);',
       },
     ],
   },
@@ -135,7 +136,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'at.time + settings.get(queue).dedup_window_ms / 1000',
       },
       {
-        file: 'node/services/queues/recent-ids.ts',
+        file: 'node/services/queues/dedup-window.ts',
         before: '+ this.#windowOf(queue);',
         after: '+ this.#windowOf(queue) / 1000;',
       },
@@ -191,7 +192,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'produce(queue: string, message: NewMessage, { time: date, rules }: Instant)',
       },
       {
-        file: 'node/services/messages/chunk.ts',
+        file: 'node/services/messages/message-page.ts',
         before: 'return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;',
         after: 'return state === STATES.removed ? CLOCKS.date : CLOCKS.counted;',
       },

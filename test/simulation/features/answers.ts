@@ -1,10 +1,14 @@
 /**
  * Replays the committed log of a Raft group and lists its successful commands, as the reference for the feature checks.
  */
-import { decodeEntry } from '../../../node/services/entry.js';
-import type { GroupMachine } from '../../../node/services/group-machine.js';
-import type { Outcome } from '../../../node/services/machine.js';
-import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../../node/services/machines.js';
+import { decodeEntry } from '../../../node/engine/log-entries.js';
+import type { Outcome } from '../../../node/engine/service.js';
+import {
+  createCoordinationMachine,
+  createShardMachine,
+  type MachineLimits,
+} from '../../../node/state-machine/create-machines.js';
+import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import {
   type ArgumentOf,

@@ -2,7 +2,7 @@
  * Workload that writes to every shard and takes backups during faults. At the end, it restores a backup and verifies
  * it.
  */
-import { LastBackup } from '../../../node/services/last-backup.js';
+import { LastBackup } from '../../../node/services/backups/last-backup.js';
 import { BackupWriter, RECORD_KIND } from '../../../protocol/backup/backup-format.js';
 import { listUsers } from '../../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../../protocol/client/types.js';

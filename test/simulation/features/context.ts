@@ -1,5 +1,5 @@
 /** Services that the feature workloads share: checked calls, simulated sleeps, and access to the committed log. */
-import type { MachineLimits } from '../../../node/services/machines.js';
+import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { CallChecker } from '../calls.js';

@@ -3,7 +3,7 @@
  * spread evenly: `t` ms contain at most `rate * (t + 100) / 1000 + 1`. Under rules before `RULES_V4`, only the second
  * bound holds.
  */
-import { RULES_V4 } from '../../../node/services/rules.js';
+import { RULES_V4 } from '../../../node/engine/rules.js';
 import { InvariantViolation } from '../promise.js';
 import type { CompletedCommand } from './answers.js';
 

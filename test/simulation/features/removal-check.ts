@@ -1,7 +1,7 @@
 /**
  * Checks purges and redrives, and that the handler of a removed job does not overlap the next job of its message group.
  */
-import type { GroupMachine } from '../../../node/services/group-machine.js';
+import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../protocol/schema/operations.js';
 import { InvariantViolation } from '../promise.js';

@@ -2,8 +2,9 @@
  * Checks the cron schedules of one queue against the logged wall-clock time, entry by entry: no run is lost, repeated
  * or early, even if the clocks jump. Each cron expression must be a step in seconds that divides a minute.
  */
-import type { GroupMachine } from '../../../node/services/group-machine.js';
+
 import { QueueService } from '../../../node/services/queues/queues.js';
+import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { InvariantViolation } from '../promise.js';
 import { CATCH_UP_MS, MISSED_MS } from './schedule-check.js';
 

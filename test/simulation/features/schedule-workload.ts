@@ -1,7 +1,7 @@
 /**
  * Workload for features that depend on wall-clock time: interval and cron schedules, delayed jobs and expiring keys.
  */
-import { RULES_V4 } from '../../../node/services/rules.js';
+import { RULES_V4 } from '../../../node/engine/rules.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';

@@ -1,6 +1,7 @@
 /** Formats messages, entries, disk writes and state changes for golden traces. See test/golden/raft/README.md. */
+
+import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../../node/raft/entry-batch.js';
 import type { RaftGroup } from '../../../node/raft/group.js';
-import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../../node/raft/run.js';
 import type { LogWrite, ReadIndexResult } from '../../../node/raft/state.js';
 import {
   CONFIGURATION_ENTRY,

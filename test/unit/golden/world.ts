@@ -1,6 +1,6 @@
 /** Raft cores with simulated disks, clocks and messages, driven step by step by a script. Every event is traced. */
 import type { RaftGroup } from '../../../node/raft/group.js';
-import type { MultiRaft } from '../../../node/raft/multi.js';
+import type { MultiRaft } from '../../../node/raft/multi-raft.js';
 import {
   type Configuration,
   DEFAULT_RAFT_SETTINGS,

@@ -1,0 +1,75 @@
+/**
+ * Flushes the backup records of an unresponsive cache to the Raft log immediately, because a second failure would lose
+ * them. The owner may still be alive, so its cache lines are granted to no other cache until its session ends.
+ */
+
+import type { CacheHost } from '../../protocol/client/cache/host.js';
+import { CallbackTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
+import type { BackupRecords } from './backup-records.js';
+
+/** A member is unresponsive after this time without a message. Leaders send a message four times per second. */
+const UNRESPONSIVE_MS = 500;
+const CHECK_INTERVAL_MS = 250;
+
+export interface PeerLiveness {
+  /** Returns the node whose cache has the session; undefined if the session has ended or is not a node cache's. */
+  nodeOf(session: number): string | undefined;
+  isUp(node: string): boolean;
+  messagesReceivedFrom(node: string): number;
+}
+
+export class OrphanFlusher {
+  readonly #host: Pick<CacheHost<unknown>, 'alarms' | 'save'>;
+  readonly #peers: PeerLiveness;
+  readonly #records: BackupRecords;
+  /** For each node, the count of received messages and the time at which that count was last seen to change. */
+  readonly #lastActivity = new Map<string, { readonly messages: number; readonly at_ms: number }>();
+  /** The sessions of unresponsive caches whose records have been flushed or are being flushed. */
+  readonly #handledOwners = new Set<number>();
+  readonly #flushingOwners = new Set<number>();
+  readonly #checkTimer = new CallbackTimer(() => this.checkOwners());
+
+  constructor(host: Pick<CacheHost<unknown>, 'alarms' | 'save'>, peers: PeerLiveness, records: BackupRecords) {
+    this.#host = host;
+    this.#peers = peers;
+    this.#records = records;
+  }
+
+  get isFlushing(): boolean {
+    return this.#flushingOwners.size > 0;
+  }
+
+  /** Starts the periodic liveness check. Called whenever a backup record is stored. */
+  startChecking(): void {
+    if (this.#checkTimer.slot === UNSET_SLOT) this.#host.alarms.set(this.#checkTimer, CHECK_INTERVAL_MS);
+  }
+
+  /** Flushes the records of unresponsive owners. Called periodically, and when peers connect or disconnect. */
+  checkOwners(): void {
+    const { owners } = this.#records;
+    for (const owner of this.#handledOwners) if (!owners.includes(owner)) this.#handledOwners.delete(owner);
+    for (const owner of owners) {
+      const node = this.#peers.nodeOf(owner);
+      if (node === undefined) continue;
+      if (this.isResponsive(node)) this.#handledOwners.delete(owner);
+      else if (!this.#handledOwners.has(owner)) this.#flushOwner(owner);
+    }
+    if (owners.length > 0) this.#host.alarms.set(this.#checkTimer, CHECK_INTERVAL_MS);
+  }
+
+  isResponsive(node: string): boolean {
+    const messages = this.#peers.messagesReceivedFrom(node);
+    const now_ms = this.#host.alarms.now();
+    const last = this.#lastActivity.get(node);
+    if (last?.messages !== messages) this.#lastActivity.set(node, { messages, at_ms: now_ms });
+    const isTimedOut = last?.messages === messages && now_ms - last.at_ms >= UNRESPONSIVE_MS;
+    return this.#peers.isUp(node) && !isTimedOut;
+  }
+
+  #flushOwner(owner: number): void {
+    this.#handledOwners.add(owner);
+    this.#flushingOwners.add(owner);
+    const onWritten = (key: string, version: number) => this.#records.dropFlushed(owner, key, version);
+    this.#host.save(owner, this.#records.recordsOf(owner), onWritten, () => this.#flushingOwners.delete(owner));
+  }
+}

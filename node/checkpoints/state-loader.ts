@@ -1,0 +1,44 @@
+/** Loads checkpoints at startup. Until loaded, a replica votes and accepts entries, but applies and serves nothing. */
+import type { Replica } from '../replicas/replica.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
+
+export type LoadCheckpoint = (replica: Replica, metadata: CheckpointMetadata, done: () => void) => void;
+
+export class StateLoader {
+  readonly #pending = new Map<Replica, CheckpointMetadata>();
+  readonly #coordination: Replica;
+
+  /** The coordination group's replica is loaded first, because all other groups depend on it. */
+  constructor(coordination: Replica) {
+    this.#coordination = coordination;
+  }
+
+  /** Queues a replica for loading, and suspends it until its state is loaded. */
+  add(replica: Replica, metadata: CheckpointMetadata): void {
+    this.#pending.set(replica, metadata);
+    replica.suspend(replica.machine);
+  }
+
+  isPending(replica: Replica): boolean {
+    return this.#pending.has(replica);
+  }
+
+  loadAll(load: LoadCheckpoint, done: () => void): void {
+    const [next] = [...this.#pending].sort(([a], [b]) => this.#priorityOf(b) - this.#priorityOf(a));
+    if (next === undefined) {
+      done();
+      return;
+    }
+    const [replica, metadata] = next;
+    load(replica, metadata, () => {
+      this.#pending.delete(replica);
+      this.loadAll(load, done);
+    });
+  }
+
+  /** Groups that this node leads are loaded earlier, and so are groups with more waiting requests. */
+  #priorityOf(replica: Replica): number {
+    if (replica === this.#coordination) return Number.POSITIVE_INFINITY;
+    return Number(replica.raft.isLeader) + replica.commandsWaiting + replica.readsWaiting;
+  }
+}

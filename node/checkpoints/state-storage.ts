@@ -1,0 +1,408 @@
+/** Manages a node's stored Raft state: checkpoints, snapshot transfers, repair, and eviction of message bodies. */
+
+import type { Damage, Installed, RepairState } from '../../protocol/schema/node-state.js';
+import type { Message } from '../../protocol/wire/messages.js';
+import type { Environment } from '../environment/environment.js';
+import type { StateStore } from '../environment/state-store.js';
+import type { RecoveredStorage } from '../groups/create-raft-group.js';
+import type { Groups, GroupsOutput } from '../groups/groups.js';
+import type { GroupId, NodeId } from '../raft/types.js';
+import type { Replica } from '../replicas/replica.js';
+import { isContainable } from '../replicas/stop.js';
+import { SnapshotReceiver } from '../snapshots/receiver.js';
+import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import { BackupExporter } from './backup-exporter.js';
+import { Checkpoints, type StorageBudgets } from './checkpoints.js';
+import { NodeRepair } from './node-repair.js';
+import { restoreCheckpoint } from './restore.js';
+import { StateLoader } from './state-loader.js';
+
+/** Minimum interval between checks of memory and log size. A node runs thousands of loop iterations per second. */
+const CHECK_INTERVAL_MS = 25;
+/** The check interval while a caller waits for a checkpoint, or message bodies are being prefetched. */
+const URGENT_CHECK_INTERVAL_MS = 5;
+/** The check interval while no entry is applied and no checkpoint ends. */
+const IDLE_CHECK_INTERVAL_MS = 1000;
+const PREFETCH_BYTES = 256 << 10;
+/** The fraction of the memory budget for message bodies. */
+export const BODY_MEMORY_FRACTION = 3 / 8;
+
+/** Log entries are retained for a lagging member that has responded within this time. */
+const CATCH_UP_WINDOW_MS = 5000;
+
+/** A member counts as under repair if it has queried the terms within this time. */
+const REPAIR_QUERY_WINDOW_MS = 3000;
+
+export interface StateStorageHost {
+  wake(): void;
+  onStatusChanged(): void;
+  send(to: NodeId, message: Message): void;
+  ensureConnected(to: NodeId): void;
+  peers(): readonly NodeId[];
+  event(event: string, fields: Readonly<Record<string, unknown>>): void;
+  /** True if the group's replica is stopped and has requested its state from `member`. */
+  isRebuildSource(group: GroupId, member: NodeId): boolean;
+  onRebuilt(replica: Replica): void;
+  persistRepaired(group: GroupId, done: () => void): void;
+  /** Stops the node. A StorageError with the code ROT means that the node's data is corrupt. */
+  fatal(error: Error): void;
+}
+
+export interface StateStorageOptions
+  extends Pick<RecoveredStorage, 'store' | 'checkpointMetadata' | 'log' | 'corruptions'> {
+  readonly groups: Groups;
+  readonly budgets: StorageBudgets;
+  readonly needsRepair: boolean;
+}
+
+export class StateStorage {
+  readonly store: StateStore;
+  readonly budgets: StorageBudgets;
+  readonly corruptions: readonly Damage[];
+  readonly checkpoints: Checkpoints;
+  readonly snapshotSender: SnapshotSender;
+  readonly snapshotReceiver: SnapshotReceiver;
+  readonly backupExporter: BackupExporter;
+  readonly #env: Environment;
+  readonly #groups: Groups;
+  readonly #host: StateStorageHost;
+  readonly #lastInstalled = new Map<GroupId, Installed>();
+  readonly #loader: StateLoader;
+  /** Replicas whose state machines are loading rows from the state store. */
+  readonly #restoring = new Set<Replica>();
+  #repair: NodeRepair | null = null;
+  /** For each member under repair, the monotonic times of its first and its latest query for terms. */
+  readonly #repairingMembers = new Map<NodeId, { readonly since: number; at: number }>();
+  #lastCheckAt = Number.NEGATIVE_INFINITY;
+  /** True if an entry was applied or a checkpoint has ended since the last check. */
+  #hasChanges = true;
+  #isPrefetching = false;
+  #isClosed = false;
+
+  constructor(
+    env: Environment,
+    { store, checkpointMetadata, log, groups, budgets, needsRepair, corruptions }: StateStorageOptions,
+    host: StateStorageHost,
+  ) {
+    this.#env = env;
+    this.store = store;
+    this.budgets = budgets;
+    this.corruptions = corruptions;
+    this.#groups = groups;
+    this.#host = host;
+    this.#loader = new StateLoader(groups.coordination);
+    const now = () => env.scheduler.now();
+    const raftOf = (group: GroupId) => groups.replica(group)?.raft;
+    const { wake, onStatusChanged, send, event } = host;
+    const fatal = (error: Error) => this.#fatal(error);
+    this.checkpoints = new Checkpoints(store, checkpointMetadata, log, budgets, {
+      replicas: () => groups.replicas(),
+      replica: (group) => groups.replica(group),
+      neededAfter: (group) =>
+        Math.min(
+          this.snapshotSender.retainedIndex(group),
+          raftOf(group)?.lowestActiveMatch(CATCH_UP_WINDOW_MS, now()) ?? Number.POSITIVE_INFINITY,
+        ),
+      now,
+      onProgress: () => {
+        this.#hasChanges = true;
+        onStatusChanged();
+        wake();
+      },
+      fatal,
+    });
+    this.backupExporter = new BackupExporter(store, this.checkpoints, { now, fatal });
+    this.snapshotSender = new SnapshotSender(store, {
+      now,
+      term: (group) => raftOf(group)?.term ?? 0,
+      checkpoint: (group) => this.checkpoints.latestOf(group),
+      send,
+      onSent: (group, to, index, bytes, ms) => {
+        event('snapshot sent', { group, to, index, bytes, ms: Math.round(ms) });
+        raftOf(group)?.onSnapshotSent(to, index, now());
+      },
+      onFailed: (group, to) => {
+        onStatusChanged();
+        raftOf(group)?.onSnapshotFailed(to, now());
+      },
+      fatal,
+    });
+    this.snapshotReceiver = new SnapshotReceiver(store, {
+      now,
+      send,
+      acceptLeader: (group, from, term) => raftOf(group)?.onHeartbeat(from, term, 0, 0, now()) === null,
+      wantsSnapshot: (group, index) => (raftOf(group)?.commit ?? index) < index && this.#isReplaceable(group),
+      wantsRebuild: (group, from, index) =>
+        host.isRebuildSource(group, from) &&
+        index >= (groups.replica(group)?.applied ?? 0) &&
+        this.#isReplaceable(group),
+      canInstall: (group, index, leaderTerm) => this.#canInstall(group, index, leaderTerm),
+      newSpace: () => this.checkpoints.allocateSpace(),
+      whenCheckpointIdle: (group, begins) =>
+        this.checkpoints.lockWhenIdle(group, () => begins() && this.#suspendReplica(group)),
+      onInstalled: (group, metadata, leaderTerm, bytes, since) =>
+        this.#install(group, metadata, leaderTerm, bytes, since),
+      onUnreadable: (group, from, { message }) => event('snapshot unreadable', { group, from, error: message }),
+      fatal,
+    });
+    if (!needsRepair) return;
+    const unrepaired = [...groups.multiRaft.groups.values()].filter(({ isRepairing }) => isRepairing);
+    this.#repair = new NodeRepair(unrepaired, host.peers, {
+      now,
+      send,
+      ensureConnected: host.ensureConnected,
+      persistRepaired: host.persistRepaired,
+      isMemberOf: (group) => {
+        const replica = groups.replica(group);
+        return replica !== undefined && groups.isMemberOf(replica);
+      },
+      onComplete: () => {
+        event('repaired', {});
+        onStatusChanged();
+        wake();
+      },
+    });
+  }
+
+  /** The status of this node's repair; null if no repair is in progress. */
+  get repair(): RepairState | null {
+    return this.#repair === null || this.#repair.isComplete
+      ? null
+      : { unheard: this.#repair.awaitedMembers, damaged: this.corruptions };
+  }
+
+  /** Returns how long a member has been under repair, judging by its queries for terms; 0 if it is not. */
+  repairDuration_ms(id: NodeId): number {
+    const { since, at } = this.#repairingMembers.get(id) ?? { since: 0, at: Number.NEGATIVE_INFINITY };
+    const now = this.#env.scheduler.now();
+    return now - at < REPAIR_QUERY_WINDOW_MS ? now - since : 0;
+  }
+
+  /** Returns the group's most recently installed snapshot; null if there was none since the node started. */
+  lastInstalledSnapshot(group: GroupId): Installed | null {
+    return this.#lastInstalled.get(group) ?? null;
+  }
+
+  /** True while a snapshot of the Raft group is being received or installed. */
+  isInstalling(group: GroupId): boolean {
+    const replica = this.#groups.replica(group);
+    if (replica?.stopped != null) return false;
+    const isLoadingSnapshot = replica?.suspended === true && !this.#loader.isPending(replica);
+    return isLoadingSnapshot || this.snapshotReceiver.isReceiving(group);
+  }
+
+  /** Restores every state machine from its checkpoint, then calls `done`. Raft can run during the load. */
+  load(done: () => void): void {
+    const spaces = new Set<number>();
+    for (const replica of this.#groups.replicas()) {
+      const metadata = this.checkpoints.latestOf(replica.raft.id);
+      if (metadata === undefined) continue;
+      spaces.add(metadata.space);
+      this.#loader.add(replica, metadata);
+    }
+    // Any other key space is left over from an interrupted or superseded snapshot.
+    for (const space of this.store.spaces()) if (!spaces.has(space)) this.#dropSpace(space);
+    this.#loader.loadAll((replica, metadata, onLoaded) => this.#restore(replica, metadata, onLoaded), done);
+  }
+
+  /** True if no checkpoint, snapshot or load is using the replica's rows in the state store. */
+  isIdle(replica: Replica): boolean {
+    const isLoading = this.#restoring.has(replica) || this.#loader.isPending(replica);
+    return !isLoading && !this.checkpoints.isChanging(replica.raft.id);
+  }
+
+  /** Discards the state of an idle, stopped replica and loads its checkpoint. The replica then replays its log. */
+  reload(replica: Replica): void {
+    const metadata = this.checkpoints.latestOf(replica.raft.id);
+    this.#groups.discardState(replica);
+    if (metadata === undefined) replica.resume(0);
+    else this.#restore(replica, metadata, () => {});
+  }
+
+  /** Handles the parts of the Raft output that concern snapshots and repair. */
+  handleOutput({ snapshots, repaired, changes, hasProgress }: GroupsOutput): void {
+    if (hasProgress) this.#hasChanges = true;
+    if (snapshots.length > 0) this.#host.onStatusChanged();
+    for (const { group, role, term } of changes) {
+      if (role !== 'leader') this.snapshotSender.onLeadershipLost(group);
+      // A new term aborts an incoming snapshot, unless the snapshot is already being installed.
+      if (this.#isReplaceable(group)) this.snapshotReceiver.onNewTerm(group, term);
+    }
+    for (const { group, to } of snapshots) this.snapshotSender.start(group, to);
+    for (const group of repaired) this.#repair?.onReplicaRepaired(group);
+  }
+
+  /** Handles a peer's snapshot or repair message. Returns false for any other kind of message. */
+  receive(from: NodeId, message: Message): boolean {
+    if (!this.#dispatch(from, message)) return false;
+    this.#host.onStatusChanged();
+    return true;
+  }
+
+  #dispatch(from: NodeId, message: Message): boolean {
+    switch (message.kind) {
+      case 'snapshot_offer':
+        this.snapshotReceiver.onOffer(from, message);
+        return true;
+      case 'snapshot_rows':
+        this.snapshotReceiver.onRows(from, message);
+        return true;
+      case 'snapshot_ack':
+        this.snapshotSender.onAck(from, message);
+        return true;
+      case 'terms_ask':
+        this.#recordRepairQuery(from);
+        this.#host.send(from, { kind: 'terms', groups: this.#listTerms(), removed: this.#listRemovedMembers() });
+        return true;
+      case 'terms':
+        this.#repair?.onTerms(from, message.groups, message.removed);
+        return true;
+      default:
+        return false;
+    }
+  }
+
+  /** Called at the end of each loop iteration. Returns the monotonic time at which to call it again. */
+  poll(): number {
+    const now = this.#env.scheduler.now();
+    if (now >= this.#lastCheckAt + this.#checkInterval_ms()) {
+      this.#lastCheckAt = now;
+      this.#hasChanges = false;
+      this.checkpoints.checkDue();
+      this.#balanceBodyMemory();
+    }
+    if (this.checkpoints.writeSlice()) this.#host.wake();
+    const nextCheckAt = this.checkpoints.hasRequests
+      ? this.#lastCheckAt + URGENT_CHECK_INTERVAL_MS
+      : Number.POSITIVE_INFINITY;
+    return Math.min(
+      nextCheckAt,
+      this.backupExporter.expireIdle(),
+      this.snapshotSender.onIterationEnd(),
+      this.#repair?.poll() ?? Number.POSITIVE_INFINITY,
+    );
+  }
+
+  close(done: () => void): void {
+    this.#isClosed = true;
+    this.checkpoints.close();
+    this.backupExporter.close();
+    this.snapshotSender.close();
+    this.snapshotReceiver.close();
+    this.store.close(done);
+  }
+
+  #checkInterval_ms(): number {
+    if (this.checkpoints.hasRequests || (this.#hasChanges && this.#isPrefetching)) return URGENT_CHECK_INTERVAL_MS;
+    return this.#hasChanges ? CHECK_INTERVAL_MS : IDLE_CHECK_INTERVAL_MS;
+  }
+
+  // Prefetches message bodies that will be needed soon, and evicts others to keep all shards within the budget.
+  #balanceBodyMemory(): void {
+    const stores = [...this.#groups.messageStores()];
+    this.#isPrefetching = stores.reduce((sum, store) => sum + store.prefetch(PREFETCH_BYTES), 0) > 0;
+    const usedBytes = stores.reduce((sum, { indexed, resident }) => sum + indexed + resident, 0);
+    if (usedBytes <= this.budgets.memory_budget * BODY_MEMORY_FRACTION) return;
+    // Message stores below their equal share keep their bodies. The other stores split the remaining budget.
+    let remainingBytes =
+      this.budgets.memory_budget * BODY_MEMORY_FRACTION - stores.reduce((sum, { indexed }) => sum + indexed, 0);
+    stores.sort((a, b) => a.resident - b.resident);
+    stores.forEach((store, i) => {
+      const share = Math.max(0, remainingBytes) / (stores.length - i);
+      store.evictBodies(share);
+      remainingBytes -= Math.min(store.resident, share);
+    });
+  }
+
+  #recordRepairQuery(from: NodeId): void {
+    const now = this.#env.scheduler.now();
+    const previous = this.#repairingMembers.get(from);
+    if (previous !== undefined && now - previous.at < REPAIR_QUERY_WINDOW_MS) previous.at = now;
+    else this.#repairingMembers.set(from, { since: now, at: now });
+  }
+
+  #listTerms(): [GroupId, number][] {
+    return [...this.#groups.multiRaft.groups.values()].map(({ id, term }) => [id, term]);
+  }
+
+  #listRemovedMembers(): NodeId[] {
+    const { clusterMap, coordination } = this.#groups;
+    return coordination.suspended ? [] : clusterMap.removedIds();
+  }
+
+  // A stopped replica may stay suspended indefinitely, so it must be able to accept a snapshot, which resumes it.
+  #isReplaceable(group: GroupId): boolean {
+    const replica = this.#groups.replica(group);
+    if (replica === undefined) return false;
+    return !replica.suspended || (replica.stopped !== null && this.isIdle(replica));
+  }
+
+  #canInstall(group: GroupId, index: number, leaderTerm: number): boolean {
+    const replica = this.#groups.replica(group);
+    if (replica === undefined || !this.#isReplaceable(group)) return false;
+    const { raft, stopped, applied } = replica;
+    if (leaderTerm !== REBUILD_TERM) return raft.canInstall(index, leaderTerm);
+    // A rebuild must equal a possible checkpoint of this replica: committed locally, and in a durable term.
+    return stopped !== null && applied <= index && index <= raft.commit && raft.durableTerm === raft.term;
+  }
+
+  // The snapshot's rows are being written to the state store, so the state machine must not apply entries.
+  #suspendReplica(group: GroupId): boolean {
+    const replica = this.#groups.replica(group);
+    replica?.suspend(replica.machine);
+    return true;
+  }
+
+  #install(group: GroupId, metadata: CheckpointMetadata, leaderTerm: number, bytes: number, startedAt: number): void {
+    const replica = this.#groups.replica(group);
+    if (replica === undefined) return;
+    const { index, term, time, configuration } = metadata;
+    const now = this.#env.scheduler.now();
+    // A rebuild replaces only the state: the log already has all entries that the snapshot covers.
+    if (leaderTerm === REBUILD_TERM) replica.raft.onApplied(index);
+    else if (!replica.raft.installSnapshot({ index, term, time, configuration, leaderTerm }, now))
+      throw new Error(`a snapshot of ${group} at index ${index} was written to the state store, but Raft rejected it`);
+    this.#groups.discardState(replica);
+    this.checkpoints.onSnapshotInstalled(group, metadata);
+    const { stopped } = replica;
+    this.#restore(replica, metadata, (isLoaded) => {
+      if (!isLoaded) return;
+      if (stopped !== null) this.#host.onRebuilt(replica);
+      if (leaderTerm === REBUILD_TERM) return;
+      const ms = Math.round(this.#env.scheduler.now() - startedAt);
+      this.#lastInstalled.set(group, { index, bytes, ms });
+      this.#host.event('snapshot installed', { group, index, bytes, ms });
+    });
+  }
+
+  #restore(replica: Replica, metadata: CheckpointMetadata, done: (isLoaded: boolean) => void): void {
+    const { scheduler } = this.#env;
+    this.#restoring.add(replica);
+    restoreCheckpoint(
+      { scheduler, store: this.store, isClosed: () => this.#isClosed },
+      replica.machine,
+      metadata,
+      (error) => {
+        this.#restoring.delete(replica);
+        if (error !== null && !isContainable(error)) return this.#fatal(error);
+        replica.resume(metadata.index);
+        // A row with a valid checksum that cannot be decoded may be identical on every replica, so the store is kept.
+        if (error !== null) replica.fail('rows', error);
+        this.#groups.onStateReplaced();
+        done(error === null);
+      },
+    );
+  }
+
+  #dropSpace(space: number): void {
+    this.store.drop(space, (error) => {
+      if (error !== null) this.#fatal(error);
+    });
+  }
+
+  // Ignore errors while the state store is closing: unwritten rows only make the next start slower.
+  #fatal(error: Error): void {
+    if (!this.#isClosed) this.#host.fatal(error);
+  }
+}

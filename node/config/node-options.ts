@@ -1,0 +1,45 @@
+/** The options of a node, and its callbacks to the program that runs it. */
+import type { CacheSettings } from '../cache/node-cache.js';
+import type { StorageBudgets } from '../checkpoints/checkpoints.js';
+import type { FaultInjection } from '../faults/injection.js';
+import type { FileSettings } from '../files/settings.js';
+import type { NetworkOptions } from '../network/network.js';
+import type { PlacementSettings } from '../placement/placement-controller.js';
+import type { RaftSettings } from '../raft/types.js';
+import type { MachineLimits } from '../state-machine/create-machines.js';
+import type { Identity } from '../storage/identity.js';
+
+export interface NodeOptions extends NetworkOptions, PlacementSettings {
+  /** Absolute path of the data directory. */
+  readonly data: string;
+  /** The failure domain of this node. Undefined or '' means none. */
+  readonly zone?: string;
+  /** Interval between comparisons of each Raft group's replicas. Undefined or 0: compare only on demand. */
+  readonly compare_ms?: number;
+  readonly raft: RaftSettings;
+  readonly version: string;
+  readonly pid: number;
+  readonly budgets: StorageBudgets;
+  /** Maximum number of queues that get per-queue metrics. Default: 100. */
+  readonly queue_metrics?: number;
+  /** If true, /metrics includes the metrics that are labelled with a queue's name. Default: false. */
+  readonly public_queue_metrics?: boolean;
+  /** Default: CACHE_SETTINGS. */
+  readonly cache?: CacheSettings;
+  /** Default: FILE_SETTINGS. */
+  readonly files?: FileSettings;
+  /** Lower limits for the state machines, for tests. All members must have the same limits. */
+  readonly limits?: MachineLimits;
+  /** Set only if fault injection is enabled on this node. */
+  readonly faults?: FaultInjection;
+}
+
+export interface NodeHandlers {
+  /** Writes an event to the node's log output. */
+  event(event: string, fields: Readonly<Record<string, unknown>>): void;
+  /** Persists the node's changed identity. The node waits for `done`. */
+  saveIdentity(identity: Identity, done: () => void): void;
+  onStateLoaded(): void;
+  /** Called after the node has stopped because of an error. */
+  fatal(error: Error): void;
+}

@@ -1,0 +1,61 @@
+/**
+ * Claims are a session's waiting commands and holds (such as locks) in a Raft group. A claim needs its permission for
+ * as long as it lasts. Services only list their claims; `GroupMachine` ends those whose permission was revoked.
+ */
+import {
+  type AccessRequirement,
+  formatRequirement,
+  type Permission,
+} from '../../protocol/schema/primitives/permissions.js';
+import type { Revocation } from './log-entries.js';
+import { findMissingPermission } from './permissions.js';
+import { type Effects, type Outcome, type Position, rejection } from './service.js';
+
+export interface Claim {
+  readonly session: number;
+  readonly need: AccessRequirement;
+}
+
+/** A waiting command. A command that needs several permissions is listed once for each. */
+export interface WaitClaim extends Claim {
+  readonly lane: number;
+}
+
+/** Something that a session holds: a lock, semaphore permits, an in-flight message or a cache line. */
+export interface HoldClaim extends Claim {
+  /** Takes the hold from its session. Other holds may have ended since this hold was listed. */
+  end(at: Position, effects: Effects): void;
+}
+
+/** A service whose operations can leave waiting commands or holds (those declared `lasting`). */
+export interface ClaimSource {
+  /** Lists the sessions' waiting commands. The order must depend only on the stored rows and on `sessions`. */
+  waitClaims?(sessions: ReadonlySet<number>): Iterable<WaitClaim>;
+  /** Lists what the sessions hold in this service. The order must depend only on the stored rows and on `sessions`. */
+  holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
+}
+
+/** Finds waits and holds that users' permissions no longer cover. Used by leaders and to apply a `revoke` entry. */
+export class RevocationCheck {
+  readonly sessions: ReadonlySet<number>;
+  readonly #rights = new Map<number, readonly Permission[]>();
+
+  constructor(revocations: readonly Revocation[]) {
+    for (const { rights, sessions } of revocations) for (const session of sessions) this.#rights.set(session, rights);
+    this.sessions = new Set(this.#rights.keys());
+  }
+
+  /** Returns a new array, so that the caller can end the claims while it iterates. */
+  findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
+    const found: C[] = [];
+    for (const claim of claims)
+      if (findMissingPermission(this.#rights.get(claim.session) ?? [], [claim.need], () => true) !== undefined)
+        found.push(claim);
+    return found;
+  }
+}
+
+export function rejectRevokedWait({ need }: Claim): Outcome {
+  const needs = formatRequirement(need);
+  return rejection('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });
+}

@@ -1,0 +1,372 @@
+/**
+ * Exactly-once execution. A lane holds the sequence numbers and cached responses of one session in one Raft group.
+ * Command n runs only after n - 1, and its response is cached until the session confirms it, so a retry gets the same
+ * response wherever and whenever it arrives.
+ *
+ * A command fails with `WINDOW_FULL` if its session is over a limit, and with `LANE_GAP` if an earlier number is
+ * missing. Neither error consumes the number. Otherwise a pipeline that outran its confirmations would lose one command
+ * and still run the next ones. Instead, all later commands hit the gap, and the client resends from n with a newer
+ * confirmation watermark. A client must never reuse a sent number for another command, because a delayed copy of the
+ * first could run in its place. To abandon a command, it consumes the number with `lane.void`.
+ */
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { any, text, tuple } from '../../protocol/encoding/fields.js';
+import { type ErrorDetails, isErrorCode } from '../../protocol/errors.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
+import { type LimitValues, toLimitValues } from '../../protocol/schema/services/service.js';
+import { ResponseCache } from './response-cache.js';
+import { RULES_V3, RULES_V4 } from './rules.js';
+import { type Outcome, PENDING, type ResourceUsage, rejection, result } from './service.js';
+import type { RowCodec } from './tables/stored-table.js';
+import type { Table } from './tables/table.js';
+import { numberKey, pairKey } from './tables/table-keys.js';
+import type { Tables } from './tables/tables.js';
+
+/** Limits on cached responses. They are checked before a command runs, so one response can exceed them. */
+export type LaneLimits = LimitValues<typeof LANE_SERVICE.limits>;
+
+export const LANE_LIMITS: LaneLimits = toLimitValues(LANE_SERVICE.limits);
+
+/** The sequence numbers and cached responses of one session in one Raft group. Only `Lanes` changes them. */
+export interface Lane {
+  readonly session: number;
+  readonly responses: ResponseCache;
+  /** Number of the session's commands that returned `PENDING` and whose outcome is unconfirmed. Not stored. */
+  pendingCount: number;
+  /** Total size of the unconfirmed outcomes of the session's commands that had to wait. Not stored. */
+  outcomeBytes: number;
+  rejectionCount: number;
+  /** Encoded size of the error messages in `responses`. Not stored. */
+  messageBytes: number;
+  /** The table generation in which this lane's row was last marked as changed, or 0. */
+  touchedGeneration: number;
+}
+
+/** The kinds of cached response: a result, a rejection, or a placeholder for a command that had to wait. */
+const RESULT = 0;
+const REJECTED = 1;
+const WAITED = 2;
+
+const NO_BYTES = Buffer.alloc(0);
+/** The size at which a rejection counts towards the limits on cached responses. */
+const REJECTION_BYTES = 128;
+
+/** MessagePack: a fixstr has its length in the type byte. The type bytes of `str 8`, 16 and 32 are consecutive. */
+const FIXSTR_LENGTH_MASK = 0x1f;
+const STR_8 = 0xd9;
+
+/** The message length is unlimited because release 0.2.0 stored messages that are longer than a response allows. */
+const STORED_REJECTION = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
+
+const LANE_ROW: RowCodec<number, Lane> = {
+  pack: ({ responses }) => responses.pack(),
+  unpack: (packed, session) => createLane(session, ResponseCache.unpack(packed)),
+  logical: ({ responses }) => [responses.last, responses.confirmed, logicalRecords(responses)],
+};
+const OUTCOME_ROW: RowCodec<unknown, Outcome> = {
+  pack: packOutcome,
+  unpack: unpackOutcome,
+  logical: (outcome) => packOutcome(withoutMessage(outcome)),
+};
+
+export const RESPONSE_FORGOTTEN = rejection('LANE_FORGOTTEN');
+/** Cached for every delivery. Under `RULES_V3` its size counts towards limits, so the text must stay as in 0.2.0. */
+export const VOIDED = rejection('VOID', 'The command was closed before it ran.');
+const VOIDED_RECORD = encode([VOIDED.code, VOIDED.message, VOIDED.details]);
+const WINDOW_FULL = rejection('WINDOW_FULL');
+
+export class Lanes {
+  readonly #lanes: Table<number, Lane>;
+  /** (session, sequence number) -> the outcome of a command that had to wait; `PENDING` while it still waits. */
+  readonly #outcomes: Table<readonly [number, number], Outcome>;
+  readonly #limits: LaneLimits;
+  #totalBytes = 0;
+  #excessBytes = 0;
+  readonly #rules: () => number;
+
+  /** `rules` returns the Raft group's active `Rules.version`. */
+  constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS, rules = () => RULES_V3) {
+    this.#rules = rules;
+    this.#lanes = tables.open('lanes', numberKey, LANE_ROW);
+    this.#outcomes = tables.open('outcomes', pairKey, OUTCOME_ROW);
+    this.#limits = limits;
+  }
+
+  onRestored(): void {
+    for (const [[session], outcome] of this.#outcomes.scan()) {
+      const lane = this.#lanes.get(session);
+      if (lane === undefined) continue;
+      lane.pendingCount++;
+      lane.outcomeBytes += outcomeBytes(outcome);
+    }
+    for (const [, lane] of this.#lanes.scan()) {
+      this.#totalBytes += laneBytes(lane);
+      for (let n = lane.responses.confirmed + 1; n <= lane.responses.last; n++) this.#countErrorMessage(lane, n, 1);
+    }
+  }
+
+  /** Returns undefined if the session has not run a command in this Raft group. */
+  find(session: number): Lane | undefined {
+    return this.#lanes.get(session);
+  }
+
+  /** Creates an empty lane, which is stored when its first response is cached. */
+  create(session: number): Lane {
+    return createLane(session, new ResponseCache());
+  }
+
+  get isFull(): boolean {
+    return this.#lanes.size >= this.#limits.lanes_max;
+  }
+
+  resourceUsage(): ResourceUsage {
+    const { lanes_max, lane_bytes_max } = this.#limits;
+    return {
+      lanes: { held: this.#lanes.size, limit: lanes_max },
+      lane_bytes: { held: this.#chargedBytes(this.#totalBytes, this.#excessBytes), limit: lane_bytes_max },
+    };
+  }
+
+  /** Yields the IDs of the sessions that have a lane, in ascending order. */
+  *sessions(): IterableIterator<number> {
+    for (const [session] of this.#lanes.scan()) yield session;
+  }
+
+  /**
+   * Drops the cached responses up to `confirmed`. Then returns undefined if the command can run now, and otherwise its
+   * cached response or a rejection that changes nothing. A command that `freesSpace` is exempt from the byte limits.
+   */
+  admit(lane: Lane, sequence: number, confirmed: number, freesSpace: boolean): Outcome | undefined {
+    const { responses } = lane;
+    this.#dropConfirmed(lane, confirmed);
+    if (sequence <= responses.last) return this.#readResponse(lane, sequence);
+    if (sequence > responses.last + 1) return rejection('LANE_GAP', undefined, { expected: responses.last + 1 });
+    if (responses.size >= LIMITS.window_max) return WINDOW_FULL;
+    return freesSpace || this.#isWithinLimits(lane) ? undefined : WINDOW_FULL;
+  }
+
+  /** Caches the outcome of the command that `admit` just accepted, under the lane's next sequence number. */
+  cacheResponse(lane: Lane, outcome: Outcome): void {
+    this.#touch(lane);
+    const before = laneBytes(lane);
+    switch (outcome.form) {
+      case 'result':
+        // The service keeps a reserved result. If it cancels the reservation, a retry must see a cancelled command.
+        if (outcome.isReserved) lane.responses.append(REJECTED, VOIDED_RECORD);
+        else lane.responses.append(RESULT, outcome.bytes);
+        break;
+      case 'refusal':
+        lane.responses.append(REJECTED, encode([outcome.code, outcome.message, outcome.details]));
+        break;
+      case 'pending':
+        lane.responses.append(WAITED, NO_BYTES);
+        lane.pendingCount++;
+        this.#outcomes.put([lane.session, lane.responses.last], PENDING);
+        break;
+    }
+    this.#totalBytes += laneBytes(lane) - before;
+    this.#countErrorMessage(lane, lane.responses.last, 1);
+  }
+
+  cachedResponse(session: number, sequence: number): Outcome | undefined {
+    const lane = this.#lanes.get(session);
+    return lane === undefined || sequence > lane.responses.last ? undefined : this.#readResponse(lane, sequence);
+  }
+
+  /**
+   * Sets the outcome of a waiting command, or returns false if the command is not waiting. A reserved result is kept by
+   * its service, so its command stays pending in the lane.
+   */
+  settle(session: number, sequence: number, outcome: Outcome): boolean {
+    const lane = this.#lanes.get(session);
+    if (lane === undefined || this.#outcomes.get([session, sequence])?.form !== 'pending') return false;
+    if (outcome.form === 'result' && outcome.isReserved) return true;
+    this.#outcomes.put([session, sequence], outcome);
+    this.#addOutcomeBytes(lane, outcomeBytes(outcome));
+    return true;
+  }
+
+  /** Deletes the outcomes of commands that had to wait, once the client has confirmed that it received them. */
+  confirm(lane: Lane, sequences: readonly number[]): void {
+    for (const sequence of sequences) {
+      const outcome = this.#outcomes.get([lane.session, sequence]);
+      if (outcome === undefined || outcome.form === 'pending') continue;
+      this.#outcomes.delete([lane.session, sequence]);
+      this.#addOutcomeBytes(lane, -outcomeBytes(outcome));
+      lane.pendingCount--;
+    }
+  }
+
+  /** Deletes a pending command once the client has confirmed its reserved result. */
+  confirmReserved(lane: Lane, sequence: number): void {
+    if (this.#outcomes.delete([lane.session, sequence])) lane.pendingCount--;
+  }
+
+  canWait(session: number): boolean {
+    return (this.#lanes.get(session)?.pendingCount ?? 0) < LIMITS.window_max;
+  }
+
+  /** True if the byte limits allow another cached outcome for the session. */
+  hasCapacity(session: number): boolean {
+    const lane = this.#lanes.get(session);
+    return lane === undefined || this.#isWithinLimits(lane);
+  }
+
+  /** Removes a session's lane and all its cached responses. Returns false if the session had no lane. */
+  drop(session: number): boolean {
+    const lane = this.#lanes.get(session);
+    if (lane === undefined) return false;
+    this.#totalBytes -= laneBytes(lane);
+    this.#excessBytes -= excessMessageBytes(lane);
+    this.#lanes.delete(session);
+    for (const [key] of this.#outcomes.scan([session, 0], [session + 1, 0])) this.#outcomes.delete(key);
+    return true;
+  }
+
+  #readResponse(lane: Lane, sequence: number): Outcome {
+    const { responses } = lane;
+    const waited = lane.pendingCount > 0 ? this.#outcomes.get([lane.session, sequence]) : undefined;
+    if (waited !== undefined) return waited;
+    if (!responses.has(sequence)) return RESPONSE_FORGOTTEN;
+    switch (responses.kindOf(sequence)) {
+      case RESULT:
+        return result(responses.bytesOf(sequence));
+      case REJECTED:
+        return unpackRejection(decode(responses.bytesOf(sequence)));
+      default:
+        return RESPONSE_FORGOTTEN; // The command had to wait, and the client has since confirmed its outcome.
+    }
+  }
+
+  #isWithinLimits(lane: Lane): boolean {
+    return (
+      this.#chargedBytes(laneBytes(lane), excessMessageBytes(lane)) < this.#limits.session_bytes_max &&
+      this.#chargedBytes(this.#totalBytes, this.#excessBytes) < this.#limits.lane_bytes_max
+    );
+  }
+
+  /** From `RULES_V4` on, each error message counts as `REJECTION_BYTES`, because releases word errors differently. */
+  #chargedBytes(stored: number, excess: number): number {
+    return this.#rules() >= RULES_V4 ? stored - excess : stored;
+  }
+
+  /** If the cached response is a rejection, adds its message size to the totals (`sign` 1) or subtracts it (-1). */
+  #countErrorMessage(lane: Lane, sequence: number, sign: 1 | -1): void {
+    if (lane.responses.kindOf(sequence) !== REJECTED) return;
+    const bytes = encodedMessageBytes(lane.responses, sequence);
+    lane.rejectionCount += sign;
+    lane.messageBytes += sign * bytes;
+    this.#excessBytes += sign * (bytes - REJECTION_BYTES);
+  }
+
+  #dropConfirmed(lane: Lane, confirmed: number): void {
+    if (confirmed <= lane.responses.confirmed || lane.responses.size === 0) return;
+    this.#touch(lane);
+    const before = laneBytes(lane);
+    const last = Math.min(confirmed, lane.responses.last);
+    for (let n = lane.responses.confirmed + 1; n <= last && lane.rejectionCount > 0; n++)
+      this.#countErrorMessage(lane, n, -1);
+    lane.responses.dropUpTo(confirmed);
+    this.#totalBytes += laneBytes(lane) - before;
+  }
+
+  #addOutcomeBytes(lane: Lane, bytes: number): void {
+    lane.outcomeBytes += bytes;
+    this.#totalBytes += bytes;
+  }
+
+  /** Must precede each in-place change of a lane. Stores a new lane; writes the row only once per table generation. */
+  #touch(lane: Lane): void {
+    const { generation } = this.#lanes;
+    if (lane.touchedGeneration === generation) return;
+    lane.touchedGeneration = generation;
+    this.#lanes.put(lane.session, lane);
+  }
+}
+
+function createLane(session: number, responses: ResponseCache): Lane {
+  return {
+    session,
+    responses,
+    pendingCount: 0,
+    outcomeBytes: 0,
+    rejectionCount: 0,
+    messageBytes: 0,
+    touchedGeneration: 0,
+  };
+}
+
+function laneBytes(lane: Lane): number {
+  return lane.responses.bytes + lane.outcomeBytes;
+}
+
+/** How far a lane's error messages exceed `REJECTION_BYTES` each, in total. Negative if they are shorter. */
+function excessMessageBytes(lane: Lane): number {
+  return lane.messageBytes - lane.rejectionCount * REJECTION_BYTES;
+}
+
+/** Measures `message` in a cached `[code, message, details]`. Reads only headers, as it runs for every delivery. */
+function encodedMessageBytes(responses: ResponseCache, sequence: number): number {
+  return encodedStringBytes(responses, sequence, 1 + encodedStringBytes(responses, sequence, 1));
+}
+
+/** Returns the size, including the header, of the MessagePack string at `offset` in a cached response. */
+function encodedStringBytes(responses: ResponseCache, sequence: number, offset: number): number {
+  const type = responses.byteAt(sequence, offset);
+  if (type < STR_8) return 1 + (type & FIXSTR_LENGTH_MASK);
+  const lengthBytes = 1 << (type - STR_8);
+  let length = 0;
+  for (let i = 1; i <= lengthBytes; i++) length = length * 256 + responses.byteAt(sequence, offset + i);
+  return 1 + lengthBytes + length;
+}
+
+function outcomeBytes(outcome: Outcome): number {
+  switch (outcome.form) {
+    case 'result':
+      return outcome.bytes.length;
+    case 'refusal':
+      return REJECTION_BYTES + valueBytes(outcome.details);
+    case 'pending':
+      return 0;
+  }
+}
+
+/** A `line.write` whose condition fails returns the key's current value in the error details. */
+function valueBytes({ value }: ErrorDetails): number {
+  return Buffer.isBuffer(value) ? value.length : 0;
+}
+
+function unpackRejection(packed: unknown): Outcome {
+  const [code, message, details] = STORED_REJECTION.check(packed);
+  return rejection(isErrorCode(code) ? code : 'INTERNAL', message, details as Record<string, unknown>);
+}
+
+/** Releases can word the same error differently, so replicas are compared without the message. */
+function withoutMessage(outcome: Outcome): Outcome {
+  return outcome.form === 'refusal' ? { ...outcome, message: '' } : outcome;
+}
+
+function logicalRecords(responses: ResponseCache): unknown[] {
+  return Array.from({ length: responses.size }, (_, i) => {
+    const kind = responses.kindOf(responses.confirmed + 1 + i);
+    const bytes = responses.bytesOf(responses.confirmed + 1 + i);
+    return [kind, kind === REJECTED ? encode(packOutcome(withoutMessage(unpackRejection(decode(bytes))))) : bytes];
+  });
+}
+
+function packOutcome(outcome: Outcome): unknown {
+  switch (outcome.form) {
+    case 'result':
+      return outcome.bytes;
+    case 'refusal':
+      return [outcome.code, outcome.message, outcome.details];
+    case 'pending':
+      return null;
+  }
+}
+
+function unpackOutcome(packed: unknown): Outcome {
+  if (packed === null) return PENDING;
+  return Buffer.isBuffer(packed) ? result(packed) : unpackRejection(packed);
+}

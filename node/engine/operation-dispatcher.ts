@@ -1,0 +1,90 @@
+/** Validates each command and read once against its operation's declaration, then calls the service's handler. */
+import { decode } from '../../protocol/encoding/codec.js';
+import { FieldError } from '../../protocol/encoding/fields.js';
+import type { Operation, OperationKind } from '../../protocol/schema/services/service.js';
+import {
+  type Command,
+  type Effects,
+  type Instant,
+  type OperationProvider,
+  type Outcome,
+  type Rejection,
+  rejection,
+} from './service.js';
+import { validateArgument } from './validate.js';
+
+interface RegisteredOperation {
+  readonly name: string;
+  readonly operation: Operation<unknown, unknown>;
+  readonly handle: (argument: unknown, request: OperationRequest, at: Instant, effects: Effects) => Outcome;
+  readonly readArgument: ((body: Buffer) => unknown) | undefined;
+}
+
+type OperationRequest = Pick<Command, 'operation' | 'name' | 'body'>;
+
+const WRONG_FORM = {
+  command: rejection('INVALID', 'this operation is a read, but was sent as a command'),
+  read: rejection('INVALID', 'this operation is a command, but was sent as a read'),
+};
+
+export class OperationDispatcher {
+  readonly #registry = new Map<number, RegisteredOperation>();
+
+  constructor(services: readonly OperationProvider[]) {
+    for (const { declaration, handlers, readers = {} } of services)
+      for (const [name, operation] of Object.entries(declaration.operations))
+        this.#registry.set(operation.number, {
+          name,
+          operation,
+          handle: handlers[name] as RegisteredOperation['handle'],
+          readArgument: readers[name],
+        });
+  }
+
+  find(number: number): Operation<unknown, unknown> | undefined {
+    return this.#registry.get(number)?.operation;
+  }
+
+  /** Serves a read that did not go through the log, and so must still be checked against the declared bounds. */
+  read(request: OperationRequest, now: Instant, effects: Effects): Outcome {
+    const invalid =
+      this.find(request.operation)?.form === 'read' ? validateArgument(request.operation, request.body) : undefined;
+    return invalid === undefined
+      ? this.run('read', request, now, effects, true)
+      : rejection(invalid.code, invalid.message);
+  }
+
+  /**
+   * Validates and runs a command or a read. With `useSpecificCodes`, an oversized argument gets its own error code.
+   * Earlier releases return `INVALID` for it, so commands must do the same until all members are upgraded.
+   */
+  run(
+    form: OperationKind,
+    request: OperationRequest,
+    at: Instant,
+    effects: Effects,
+    useSpecificCodes: boolean,
+  ): Outcome {
+    const registered = this.#registry.get(request.operation);
+    if (registered === undefined) return rejection('UNKNOWN_COMMAND');
+    const { name, operation, readArgument, handle } = registered;
+    const { about, argument: field } = operation;
+    if (about !== undefined && !about.isValid(request.name)) return rejection('INVALID', about.rule);
+    if (operation.form !== form) return WRONG_FORM[form];
+    let argument: unknown;
+    try {
+      argument = readArgument?.(request.body) ?? field.check(decode(request.body));
+    } catch (error) {
+      const hasSpecificCode = useSpecificCodes && error instanceof FieldError && error.code !== undefined;
+      return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name, operation);
+    }
+    return handle(argument, request, at, effects);
+  }
+}
+
+export function rejectMalformed(name: string, { takes }: Pick<Operation<unknown, unknown>, 'takes'> = {}): Rejection {
+  return rejection(
+    'INVALID',
+    takes ?? `invalid request: ${name} has other arguments than those sent; see protocol/docs/reference.md`,
+  );
+}

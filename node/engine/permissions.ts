@@ -1,0 +1,31 @@
+/** Checks permissions by the names of the resources that a request uses, never by what the request claims. */
+import type { AccessRequirement, Permission } from '../../protocol/schema/primitives/permissions.js';
+import { matchesGlob } from './glob.js';
+
+/** Returns the first required permission that the user lacks, or undefined if the user has all of them. */
+export function findMissingPermission(
+  permissions: readonly Permission[],
+  requirements: readonly AccessRequirement[],
+  ownsSession: (session: number) => boolean,
+): AccessRequirement | undefined {
+  if (permissions.some(({ level }) => level === 'operate')) return undefined;
+  return requirements.find(
+    (requirement) =>
+      !('session' in requirement
+        ? ownsSession(requirement.session)
+        : permissions.some((permission) => isSatisfiedBy(permission, requirement))),
+  );
+}
+
+function isSatisfiedBy(
+  { level, kind, names }: Permission,
+  requirement: Exclude<AccessRequirement, { session: number }>,
+): boolean {
+  if (!('kind' in requirement)) return level === requirement.level;
+  if (level !== requirement.level && !(level === 'write' && requirement.level === 'read')) return false;
+  if (kind === 'all') return true;
+  if (requirement.kind === 'all' || kind !== requirement.kind) return false;
+  if (requirement.name === null) return true;
+  // Compare patterns literally, because matching a pattern as if it were a name would let `a?` cover `a*`.
+  return requirement.isPattern ? names === requirement.name || names === '*' : matchesGlob(requirement.name, names);
+}

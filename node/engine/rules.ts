@@ -1,0 +1,41 @@
+/**
+ * Tracks which release's behaviour a Raft group uses to apply entries. A leader proposes an entry batch with a new
+ * format version only when all members support it. The first such batch switches the group permanently, at the same
+ * index on every replica. Earlier entries keep the meaning that the previous release gave them.
+ */
+
+import type { LogPosition } from './service.js';
+import { numberRow } from './tables/stored-table.js';
+import type { Table } from './tables/table.js';
+import { numberKey } from './tables/table-keys.js';
+import type { Tables } from './tables/tables.js';
+
+/** The state machine behaviour of releases up to 0.2.0, which is active until a Raft group switches. */
+export const RULES_V3 = 3;
+/** The state machine behaviour of release 0.3.0. */
+export const RULES_V4 = 4;
+
+const ROW_KEY = 0;
+
+export class Rules {
+  /** The log entry format version whose state machine behaviour is active. */
+  version = RULES_V3;
+  readonly #table: Table<number, number>;
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('rules', numberKey, { ...numberRow, since: 5 });
+  }
+
+  onRestored(): void {
+    this.version = this.#table.get(ROW_KEY) ?? RULES_V3;
+  }
+
+  /** Switches to the version of the entry's batch if that is newer. Returns the version that applies to the entry. */
+  advance({ version = RULES_V3 }: LogPosition): number {
+    if (version > this.version) {
+      this.version = version;
+      this.#table.put(ROW_KEY, version);
+    }
+    return this.version;
+  }
+}

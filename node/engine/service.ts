@@ -1,0 +1,246 @@
+/** The interface between a Raft group's state machine and its services. Services are pure and deterministic. */
+
+import { clipText } from '../../protocol/encoding/fields.js';
+import { CODES, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
+import { LIMITS } from '../../protocol/limits.js';
+import type { METRICS, MetricName } from '../../protocol/schema/metrics.js';
+import type { MetricDeclaration } from '../../protocol/schema/primitives/metric.js';
+import type { Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
+import type { InternalEntry } from './log-entries.js';
+
+export interface LogPosition {
+  readonly index: number;
+  readonly term: number;
+  /** Cluster time of the entry's batch, in ms. It never decreases within a Raft group. */
+  readonly time: number;
+  /** Format version of the entry's batch (default: the newest). Newer operations, unknown to its leader, fail. */
+  readonly version?: number;
+}
+
+/** A point in time, on each of a Raft group's clocks. */
+export interface Instant {
+  /** Cluster time in ms, which excludes downtime. Used for sessions, locks, visibility timeouts and waits. */
+  readonly time: number;
+  /**
+   * The group's replicated wall-clock time in ms, for expiry, delays, schedules and ages. It includes downtime and
+   * never decreases. Until the first timestamp entry it equals cluster time.
+   */
+  readonly date: number;
+  /**
+   * Unix time in ms on the clocks of a majority; 0 or undefined if it has never been known. Unlike `date`, it jumps
+   * when the clocks are reset. Cron schedules use it.
+   */
+  readonly wall?: number;
+  /** True once the log has a timestamp entry, so all members run 0.2.0 or later. Until then, 0.1.0's rules apply. */
+  readonly hasTimestamp: boolean;
+  /**
+   * The entry format version whose behaviour is active in the Raft group (see `Rules`). Any change to the result of an
+   * existing kind of entry must depend on this version, so that a replayed log keeps its meaning.
+   */
+  readonly rules: number;
+}
+
+/** The log position and time of the entry that is being applied. */
+export interface Position extends LogPosition, Instant {
+  /** Index of the last entry that made wall-clock time jump forward, or 0. TTLs sent to caches earlier run late. */
+  readonly lastJump: number;
+}
+
+/**
+ * The outcome of a command or a read. `bytes` is a MessagePack value. A service's rejection consumes the command's
+ * sequence number and records its fencing token, but changes nothing else. Only lanes return `LANE_GAP`, `WINDOW_FULL`,
+ * `RETRY` and `SESSION_EXPIRED`, which do not consume the number, so the client can resend or cancel the command.
+ */
+export type Outcome =
+  | {
+      readonly form: 'result';
+      readonly bytes: Buffer;
+      /** If set, the service keeps this result until the session confirms that it arrived. See `Reservations`. */
+      readonly isReserved?: true;
+    }
+  | { readonly form: 'refusal'; readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails }
+  /** The command is in a wait queue. `Effects.settle` sets its outcome later. */
+  | { readonly form: 'pending' };
+
+export type Rejection = Extract<Outcome, { form: 'refusal' }>;
+
+export interface Command {
+  readonly session: number;
+  /** The command's sequence number within its session and Raft group. */
+  readonly lane: number;
+  readonly operation: number;
+  readonly name: string;
+  /** The user who sent the command; '' or undefined if no login was required. */
+  readonly principal?: string;
+  /** Shares memory with a network or log buffer, so a service must copy it to keep it. */
+  readonly body: Buffer;
+}
+
+/** Identifies a command within its Raft group. `lane` is the command's sequence number. */
+export interface CommandId {
+  readonly session: number;
+  readonly lane: number;
+}
+
+/** The side effects and session queries that are available to a service while an entry is applied. */
+export interface Effects {
+  /** Completes an earlier, waiting command. Must not be called for the current command or with a pending outcome. */
+  settle(session: number, lane: number, outcome: Outcome): void;
+  /** Ends a session. After the current command, `onSessionsEnded` is called on every service. */
+  endSession(session: number): void;
+  /** Pushes a notice to a cache if its session is connected. Otherwise the cache gets the notice when it polls. */
+  notify(notice: CacheNotice): void;
+  /** False if the session has too many waiting commands. A command that would wait must fail with `WAIT_LIMIT`. */
+  canWait(session: number): boolean;
+  /** False if no more outcomes can be cached for the session. Its waiting command must fail with `WAIT_LIMIT`. */
+  hasCapacity(session: number): boolean;
+}
+
+export type ProposedCommand = Pick<Command, 'operation' | 'session' | 'name' | 'body'>;
+
+/**
+ * A message from a shard to a cache. `recall` asks the cache to downgrade a cache line to the state `to`. `orphan` asks
+ * a backup replica for the unflushed writes of an owner whose session has ended.
+ */
+export type CacheNotice =
+  | { readonly session: number; readonly recall: readonly [key: string, grant: number, to: number] }
+  | { readonly session: number; readonly orphan: readonly [owner: number, key: string] };
+
+/** A cache's outstanding recalls, and the orphaned cache lines that it must recover as backup replica. */
+export interface CacheNotices {
+  readonly recalls: readonly (readonly [key: string, grant: number, to: number])[];
+  readonly orphans: readonly (readonly [owner: number, key: string])[];
+}
+
+export interface ResourceLevel {
+  readonly held: number;
+  readonly limit: number;
+}
+
+/** The names of the per-group metrics that have a limit. */
+export type ResourceName = {
+  [N in MetricName]: (typeof METRICS)[N] extends MetricDeclaration<'limited', 'group'> ? N : never;
+}[MetricName];
+
+/** The sizes and limits of the bounded resources of a service or a Raft group. The set of keys never changes. */
+export type ResourceUsage = { readonly [N in ResourceName]?: ResourceLevel };
+
+/**
+ * Implemented by a service whose results, such as deliveries, are only reserved until the session confirms their
+ * arrival. The reservation is undone if the session cancels the command or ends first.
+ */
+export interface Reservations {
+  /** Returns the response for a retry of the command, or undefined if nothing is reserved for the command. */
+  reservedResult(session: number, lane: number): Outcome | undefined;
+  /** Confirms the responses up to sequence number `lane`. Commands that had to wait are confirmed individually. */
+  confirmUpTo(session: number, lane: number, at: Position): void;
+  /** Confirms that the session received the command's reserved result. Returns false if nothing was reserved. */
+  confirm(session: number, lane: number, at: Position): boolean;
+  /** Releases what was reserved for a command that its session has cancelled. */
+  cancel(session: number, lane: number, at: Position, effects: Effects): void;
+}
+
+/**
+ * The handler signatures for an operation with argument `A`. Handlers reject bad input and never throw. They are
+ * declared as methods because only then does TypeScript allow services with different declarations in one list.
+ */
+interface HandlerForms<A> {
+  command(argument: A, command: Command, at: Position, effects: Effects): Outcome;
+  /** Serves a read from applied state. Ages in the response are relative to `now`. */
+  read(argument: A, request: Pick<Command, 'name'>, now: Instant): Outcome;
+}
+
+export type Handlers<D extends ServiceDeclaration> = {
+  readonly [N in keyof D['operations']]: D['operations'][N] extends Operation<infer A, unknown, infer F>
+    ? HandlerForms<A>[F]
+    : never;
+};
+
+/** Fast decoders for the arguments of frequent operations. Returning undefined falls back to the general codec. */
+export type ArgumentReaders<D extends ServiceDeclaration> = {
+  readonly [N in keyof D['operations']]?: D['operations'][N] extends Operation<infer A, unknown>
+    ? (body: Buffer) => A | undefined
+    : never;
+};
+
+/** Operations and their handlers. A handler is called only with an argument that matches its declaration. */
+export interface OperationProvider<D extends ServiceDeclaration = ServiceDeclaration> {
+  readonly declaration: D;
+  readonly handlers: Handlers<D>;
+  readonly readers?: ArgumentReaders<D>;
+}
+
+/** A cron schedule whose next run the leader has not computed yet. */
+export interface UnplannedSchedule {
+  readonly queue: string;
+  readonly name: string;
+  /** Index of the entry that created the schedule or last changed its timing. */
+  readonly made: number;
+  readonly cron: string;
+  readonly timezone: string;
+  /** Unix time in ms of the schedule's last run, or 0 if it has not run yet. */
+  readonly last: number;
+}
+
+/**
+ * One service of a Raft group, such as queues, sessions or locks. All state that outlives an entry must be in tables.
+ * Other fields can hold only what can be derived from the rows, such as indexes and counts.
+ */
+export interface Service<D extends ServiceDeclaration = ServiceDeclaration> extends OperationProvider<D> {
+  /** Rebuilds derived state after loading a checkpoint of cluster time `time`. Called at most once, before any use. */
+  onRestored?(time: number): void;
+  readonly reservations?: Reservations;
+  /** Applies an entry that a leader generated. Returns false if the entry is for another service. Never throws. */
+  applyInternalEntry?(entry: InternalEntry, at: Position, effects: Effects): boolean;
+  /** Predicts the recalls that a proposed command will cause, so that they can be sent before it is committed. */
+  predictNotices?(command: ProposedCommand): readonly CacheNotice[];
+  /**
+   * Removes these commands from the service's wait queues; the caller responds to them. The service must remove all of
+   * them before it serves other waiters, so that none of them is served because another was removed.
+   */
+  cancelWaits?(commands: readonly CommandId[], at: Position, effects: Effects): void;
+  onSessionsEnded?(sessions: readonly number[], at: Position, effects: Effects): void;
+  /** Sessions whose end the service must learn of although they may have no lane in this group, in ascending order. */
+  watchedSessions?(): Iterable<number>;
+  /** The sessions of caches that must relinquish cache lines, each with the number of requests that wait for it. */
+  blockedRequests?(): Iterable<readonly [session: number, requests: number]>;
+  /** A cache's outstanding recalls and orphaned cache lines. They are resent each time the cache reconnects. */
+  noticesOf?(session: number): CacheNotices;
+  /** Runs all timed work that is due. Called before each entry at whose time one of the deadlines has passed. */
+  advance?(at: Position, effects: Effects): void;
+  /** Returns the earliest cluster time at which `advance` has work, or Infinity. */
+  deadline?(): number;
+  /** Returns the earliest replicated wall-clock time (`Instant.date`) at which `advance` has work, or Infinity. */
+  dateDeadline?(): number;
+  /** Returns the earliest Unix time (`Instant.wall`) at which `advance` has work, or Infinity. */
+  wallDeadline?(): number;
+  /** The longest time for which the Raft group can go without a log entry. */
+  readonly idle_ms_max?: number;
+  /** The leader computes cron runs, because time zone data can differ between nodes and must not affect a replica. */
+  unplannedSchedules?(): Iterable<UnplannedSchedule>;
+  resourceUsage(): ResourceUsage;
+}
+
+export const PENDING: Outcome = { form: 'pending' };
+
+/** Creates a successful outcome from a MessagePack-encoded value. */
+export function result(bytes: Buffer): Outcome {
+  return { form: 'result', bytes };
+}
+
+/** The message defaults to the standard text of the error code, and is truncated to fit into a response. */
+export function rejection(
+  code: ErrorCode,
+  message: string = CODES[code].meaning,
+  details: ErrorDetails = {},
+): Rejection {
+  const { message_length_max: max } = LIMITS;
+  return { form: 'refusal', code, message: message.length > max ? clipText(message, max) : message, details };
+}
+
+export const TOO_MANY_PENDING: Outcome = rejection('WAIT_LIMIT', 'this session has too many waiting commands');
+
+export const TOO_MANY_UNCONFIRMED: Outcome = rejection(
+  'WAIT_LIMIT',
+  'this session has too many bytes of responses that the client has not confirmed',
+);

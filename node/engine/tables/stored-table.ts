@@ -1,0 +1,230 @@
+/**
+ * An in-memory table that can be checkpointed while its rows keep changing.
+ *
+ * Beginning a checkpoint copies nothing. Each row has a mark: the generation in which it last changed, and whether the
+ * state store has a version of it. A checkpoint starts the next generation, and writes the rows that changed in the
+ * previous one. If such a row is changed or deleted before it is written, its old value is encoded first
+ * (copy-on-write). A row that is added and deleted between two checkpoints is never written.
+ */
+import { decode, encode, encodeBorrowed } from '../../../protocol/encoding/codec.js';
+import { type Field, u53 } from '../../../protocol/encoding/fields.js';
+import { ROWS_VERSION, type RowSink, type RowStore } from './row-store.js';
+import { type RowBlock, SortedBlocks } from './sorted-blocks.js';
+import { createIndex, type SortedIndex, type Table } from './table.js';
+import type { KeyCodec } from './table-keys.js';
+
+export interface RowCodec<K, V> {
+  /** Returns a MessagePack value without the key's fields. It is encoded immediately, so it can share memory. */
+  pack(value: V): unknown;
+  /** The inverse of `pack`. @throws if the packed value is invalid */
+  unpack(packed: unknown, key: K): V;
+  /** Returns the part of a value that replicas must agree on, for digests. Default: the result of `pack`. */
+  logical?(value: V): unknown;
+  /** The row format version that introduced this table. Default: the oldest version. */
+  readonly since?: number;
+}
+
+/** Creates the codec for rows that are already MessagePack values. */
+export function plainRow<V>(field: Field<V>): RowCodec<unknown, V> {
+  return { pack: (value) => value, unpack: (packed) => field.check(packed) };
+}
+
+export const numberRow: RowCodec<unknown, number> = plainRow(u53);
+
+/** Limits the rows and blocks that one `write` call scans. Writing a row (1 µs) costs more than scanning it (10 ns). */
+const SCANNED_ROWS_MAX = 50_000;
+const WRITTEN_ROW_COST = 50;
+const ROW_BYTES_DEFAULT = 64;
+
+/** A row's mark is twice its generation, plus this bit if the state store has the row or is about to get it. */
+const IN_STORE = 1;
+/** The mark of a row that has not changed since it was stored. */
+const CLEAN = IN_STORE;
+/** The value of `checkpointMark` while no checkpoint is in progress. Real marks are never negative. */
+const NO_CHECKPOINT = -1;
+
+export class StoredTable<K, V> implements Table<K, V>, RowStore {
+  generation = 1;
+  readonly #keyCodec: KeyCodec<K>;
+  readonly #rowCodec: RowCodec<K, V>;
+  readonly #blocks: SortedBlocks<K, V>;
+  /** The lowest mark that a row can have if it changed in the current generation. */
+  #currentMark = 2;
+  /** Number of rows that changed in the current generation, including deleted rows. */
+  #changedRows = 0;
+  /** Keys of rows that are in the state store and were deleted since the last checkpoint began. */
+  #deletedKeys: SortedIndex<K, null>;
+  /** The lowest mark of the current checkpoint's rows. Rows that still have such a mark are not written yet. */
+  #checkpointMark = NO_CHECKPOINT;
+  /** The encoded old values of unwritten checkpoint rows that have since changed; null for a deletion. */
+  #preserved: SortedIndex<K, Buffer | null>;
+  /** The checkpoint has written all rows up to this key, except those in `preserved`. */
+  #writtenUpTo: K | undefined;
+  /** Number and total size of all rows encoded so far, to estimate the average row size. */
+  #packedRows = 0;
+  #packedBytes = 0;
+
+  constructor(key: KeyCodec<K>, row: RowCodec<K, V>) {
+    this.#keyCodec = key;
+    this.#rowCodec = row;
+    this.#blocks = new SortedBlocks(key.compare);
+    this.#deletedKeys = createIndex(key.compare);
+    this.#preserved = createIndex(key.compare);
+  }
+
+  get size(): number {
+    return this.#blocks.size;
+  }
+
+  get(key: K): V | undefined {
+    return this.#blocks.find(key) ? this.#blocks.block?.values[this.#blocks.row] : undefined;
+  }
+
+  put(key: K, value: V): void {
+    const blocks = this.#blocks;
+    if (blocks.find(key) && blocks.block !== undefined) {
+      this.#markChanged(blocks.block, blocks.row);
+      blocks.block.values[blocks.row] = value;
+      return;
+    }
+    const storedBit = this.#deletedKeys.size > 0 && this.#deletedKeys.delete(key) ? IN_STORE : 0;
+    blocks.insert(key, value, this.#currentMark + storedBit);
+    if (storedBit === 0) this.#changedRows++;
+  }
+
+  touch(key: K): void {
+    if (this.#blocks.find(key) && this.#blocks.block !== undefined)
+      this.#markChanged(this.#blocks.block, this.#blocks.row);
+  }
+
+  delete(key: K): boolean {
+    const blocks = this.#blocks;
+    if (!blocks.find(key) || blocks.block === undefined) return false;
+    if ((blocks.block.marks[blocks.row] as number) >= this.#currentMark) this.#changedRows--;
+    if (this.#preserve(blocks.block, blocks.row) === IN_STORE) {
+      this.#deletedKeys.put(key, null);
+      this.#changedRows++;
+    }
+    blocks.remove();
+    return true;
+  }
+
+  first(): [K, V] | undefined {
+    return this.#blocks.first();
+  }
+
+  scan(from?: K, to?: K): IterableIterator<[K, V]> {
+    return this.#blocks.scan(from, to);
+  }
+
+  get dirtyBytes(): number {
+    if (this.#changedRows === 0) return 0;
+    const average = this.#packedRows === 0 ? ROW_BYTES_DEFAULT : this.#packedBytes / this.#packedRows;
+    return Math.ceil(this.#changedRows * average);
+  }
+
+  get version(): number {
+    return this.size === 0 ? ROWS_VERSION.oldest : (this.#rowCodec.since ?? ROWS_VERSION.oldest);
+  }
+
+  *rows(): IterableIterator<[Buffer, Buffer]> {
+    for (const [key, value] of this.#blocks.scan())
+      yield [this.#keyCodec.encode(key), encode(this.#rowCodec.pack(value))];
+  }
+
+  beginCheckpoint(): void {
+    if (this.#checkpointMark !== NO_CHECKPOINT)
+      throw new Error('a checkpoint view began while another was in progress');
+    this.#checkpointMark = this.#currentMark;
+    this.#currentMark += 2;
+    this.generation++;
+    this.#changedRows = 0;
+    this.#preserved = this.#deletedKeys;
+    this.#deletedKeys = createIndex(this.#keyCodec.compare);
+    this.#writtenUpTo = undefined;
+  }
+
+  write(out: RowSink): boolean {
+    const checkpointMark = this.#checkpointMark;
+    let [blockIndex, row] = this.#writtenUpTo === undefined ? [0, 0] : this.#blocks.positionAfter(this.#writtenUpTo);
+    for (let scanned = 0; scanned < SCANNED_ROWS_MAX && !out.isFull; scanned++) {
+      const block = this.#blocks.list[blockIndex];
+      if (block === undefined) return this.#writePreserved(out);
+      if (row === 0 && block.mark_max < checkpointMark) row = block.keys.length;
+      if (row < block.keys.length) {
+        const key = block.keys[row] as K;
+        if (isInCheckpoint(checkpointMark, block.marks[row])) {
+          if (!this.#writePreserved(out, key)) return false;
+          out.put(this.#keyCodec.encode(key), this.#packBorrowed(block.values[row] as V));
+          block.marks[row] = CLEAN;
+          scanned += WRITTEN_ROW_COST;
+        }
+        this.#writtenUpTo = key;
+        row++;
+      } else {
+        this.#writtenUpTo = block.keys[row - 1];
+        blockIndex++;
+        row = 0;
+      }
+    }
+    return false;
+  }
+
+  onFlushed(): void {
+    this.#checkpointMark = NO_CHECKPOINT;
+  }
+
+  load(key: Buffer, value: Buffer): void {
+    const decoded = this.#keyCodec.decode(key);
+    const unpacked = this.#rowCodec.unpack(decode(value), decoded);
+    if (this.#blocks.find(decoded) && this.#blocks.block !== undefined)
+      this.#blocks.block.values[this.#blocks.row] = unpacked;
+    else this.#blocks.insert(decoded, unpacked, CLEAN);
+  }
+
+  /** Must be called before a row changes. */
+  #markChanged(block: RowBlock<K, V>, row: number): void {
+    if ((block.marks[row] as number) >= this.#currentMark) return;
+    const mark = this.#currentMark + this.#preserve(block, row);
+    block.marks[row] = mark;
+    if (mark > block.mark_max) block.mark_max = mark;
+    this.#changedRows++;
+  }
+
+  /** Saves a row's old value if the checkpoint still needs it. Returns `IN_STORE` if it is or will be stored, or 0. */
+  #preserve(block: RowBlock<K, V>, row: number): number {
+    const mark = block.marks[row] as number;
+    if (!isInCheckpoint(this.#checkpointMark, mark)) return mark & IN_STORE;
+    this.#preserved.put(block.keys[row] as K, this.#pack(block.values[row] as V));
+    return IN_STORE;
+  }
+
+  /** Writes the rows in `preserved` whose keys sort before `to`. Returns false if `out` filled up first. */
+  #writePreserved(out: RowSink, to?: K): boolean {
+    for (let first = this.#preserved.first(); first !== undefined; first = this.#preserved.first()) {
+      const [key, value] = first;
+      if (to !== undefined && this.#keyCodec.compare(key, to) >= 0) return true;
+      if (out.isFull) return false;
+      if (value === null) out.delete(this.#keyCodec.encode(key));
+      else out.put(this.#keyCodec.encode(key), value);
+      this.#preserved.delete(key);
+    }
+    return true;
+  }
+
+  #pack(value: V): Buffer {
+    return Buffer.from(this.#packBorrowed(value));
+  }
+
+  /** The returned buffer is overwritten by the next call. */
+  #packBorrowed(value: V): Buffer {
+    const bytes = encodeBorrowed(this.#rowCodec.pack(value));
+    this.#packedRows++;
+    this.#packedBytes += bytes.length;
+    return bytes;
+  }
+}
+
+function isInCheckpoint(checkpointMark: number, mark: number | undefined): boolean {
+  return mark === checkpointMark || mark === checkpointMark + IN_STORE;
+}

@@ -1,0 +1,72 @@
+/** The sorted in-memory tables in which services keep their state, and the indexes that they derive from them. */
+import { SortedBlocks } from './sorted-blocks.js';
+import type { Compare } from './table-keys.js';
+
+/** A synchronous map that is sorted by key. Values are returned by reference, not copied. */
+export interface SortedIndex<K, V> {
+  readonly size: number;
+  get(key: K): V | undefined;
+  put(key: K, value: V): void;
+  /** Returns false if the row did not exist. */
+  delete(key: K): boolean;
+  first(): [K, V] | undefined;
+  /** Yields rows from `from` (inclusive) to `to` (exclusive). After a change, it resumes after the last yielded key. */
+  scan(from?: K, to?: K): IterableIterator<[K, V]>;
+}
+
+/**
+ * Persistent state: a sorted map whose rows are checkpointed to the state store. Call `touch` BEFORE changing a value
+ * in place; `put` and `delete` do so themselves. After a `put`, the value can change freely in the same generation.
+ */
+export interface Table<K, V> extends SortedIndex<K, V> {
+  /** Starts at 1 and increases when a checkpoint begins. A row needs only one `touch` per generation. */
+  readonly generation: number;
+  /** Must be called before the row's value is changed in place. Does nothing if the row does not exist. */
+  touch(key: K): void;
+}
+
+/** An index is never stored, so use it only for data that can be rebuilt from the rows of tables. */
+export function createIndex<K, V>(compare: Compare<K>): SortedIndex<K, V> {
+  return new MemoryIndex(compare);
+}
+
+class MemoryIndex<K, V> implements SortedIndex<K, V> {
+  readonly #rows: SortedBlocks<K, V>;
+
+  constructor(compare: Compare<K>) {
+    this.#rows = new SortedBlocks(compare);
+  }
+
+  get size(): number {
+    return this.#rows.size;
+  }
+
+  get(key: K): V | undefined {
+    return this.#rows.find(key) ? this.#rows.block?.values[this.#rows.row] : undefined;
+  }
+
+  put(key: K, value: V): void {
+    if (this.#rows.find(key) && this.#rows.block !== undefined) this.#rows.block.values[this.#rows.row] = value;
+    else this.#rows.insert(key, value, 0);
+  }
+
+  delete(key: K): boolean {
+    if (!this.#rows.find(key)) return false;
+    this.#rows.remove();
+    return true;
+  }
+
+  first(): [K, V] | undefined {
+    return this.#rows.first();
+  }
+
+  scan(from?: K, to?: K): IterableIterator<[K, V]> {
+    return this.#rows.scan(from, to);
+  }
+}
+
+/** Returns the first element of the lowest key, such as the earliest deadline, or Infinity if there are no rows. */
+export function earliest<K extends readonly [number, ...unknown[]]>(index: SortedIndex<K, unknown>): number {
+  // Runs several times per log entry, so it avoids the iterators that destructuring would create.
+  return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+}

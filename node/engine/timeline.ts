@@ -1,0 +1,146 @@
+/**
+ * A Raft group's replicated wall-clock time (`date`), for expiry, delays, schedules and file ages. Unlike cluster time,
+ * which leases use, it includes downtime. It follows a majority's clocks (`wall`), which the leader logs in timestamp
+ * entries, and never decreases. It starts out equal to cluster time, so that no stored time has to be rewritten.
+ */
+import { tuple, u53 } from '../../protocol/encoding/fields.js';
+import { RULES_V3, RULES_V4 } from './rules.js';
+import type { LogPosition } from './service.js';
+import { numberRow, plainRow } from './tables/stored-table.js';
+import type { Table } from './tables/table.js';
+import { numberKey } from './tables/table-keys.js';
+import type { Tables } from './tables/tables.js';
+
+/** If the timeline is further ahead of the clocks than this, it assumes a clock reset and follows cluster time. */
+const AHEAD_MS_MAX = 3_600_000;
+
+/** The last timestamp entry, as a `TimelineRow`. `wall` is 0 if unknown; `ahead` is the lead over the clocks in ms. */
+const ROW = tuple(u53, u53, u53, u53, u53);
+type TimelineRow = readonly [clusterTime: number, date: number, wall: number, ahead: number, lastJump: number];
+const ROW_KEY = 0;
+
+export class WallClockTimeline {
+  readonly #table: Table<number, TimelineRow>;
+  #row: TimelineRow | undefined;
+  /** How much later than the last logged clock reading the true time can be, in ms. */
+  spread = 0;
+  /** Stores `spread`, and has no row while that is 0. */
+  readonly #spreadTable: Table<number, number>;
+  /** Estimated Unix time in ms of the last timestamp entry, if that entry had no clock reading; otherwise 0. */
+  #estimate = 0;
+  /** Stores `#estimate`, and has no row while that is 0. */
+  readonly #estimateTable: Table<number, number>;
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('dates', numberKey, { ...plainRow(ROW), since: 4 });
+    this.#spreadTable = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
+    this.#estimateTable = tables.open('dates.estimate', numberKey, { ...numberRow, since: 5 });
+  }
+
+  onRestored(): void {
+    this.#row = this.#table.get(ROW_KEY);
+    this.spread = this.#spreadTable.get(ROW_KEY) ?? 0;
+    this.#estimate = this.#estimateTable.get(ROW_KEY) ?? 0;
+  }
+
+  get hasTimestamp(): boolean {
+    return this.#row !== undefined;
+  }
+
+  /** Index of the last entry that advanced the timeline by more than the elapsed cluster time, or 0. */
+  get lastJump(): number {
+    const [, , , , lastJump = 0] = this.#row ?? [];
+    return lastJump;
+  }
+
+  /** Converts a cluster time to a timeline value, in ms. `time` must not precede the last timestamp entry. */
+  dateAt(time: number): number {
+    const row = this.#row;
+    if (row === undefined) return time;
+    const [clusterTime, date, , ahead] = row;
+    return date + Math.max(minimumAdvance(time - clusterTime), time - clusterTime - ahead);
+  }
+
+  /** Extrapolates the last logged clock reading to a cluster time. Returns Unix time in ms, or 0 if unknown. */
+  wallAt(time: number): number {
+    const row = this.#row;
+    if (row === undefined) return 0;
+    const [clusterTime, , wall] = row;
+    const known = wall || this.#estimate;
+    return known === 0 ? 0 : known + time - clusterTime;
+  }
+
+  /** Returns the cluster time at which the timeline reaches `date` if no timestamp is logged; Infinity for never. */
+  clusterTimeOf(date: number): number {
+    const row = this.#row;
+    if (row === undefined) return date;
+    const [clusterTime, lastDate, , ahead] = row;
+    const remaining = date - lastDate;
+    return clusterTime + Math.min(Math.ceil((remaining * 5) / 4), remaining + ahead);
+  }
+
+  /** Returns the timeline value that a timestamp entry with the clock reading `wall` (0: unknown) would set. */
+  previewDate(time: number, lastEntryTime: number, wall: number, spread = 0): number {
+    const [date] = this.#computeNext(wall, spread, false, time, lastEntryTime);
+    return date;
+  }
+
+  /**
+   * Applies a timestamp entry. `wall` is the Unix time in ms on a majority's clocks, or 0 if that time, and so the
+   * downtime, is unknown. If `wall` is 0 or the clocks may have been reset, the timeline advances by cluster time.
+   * `spread` is how much later than `wall` the true time can be, in ms (entries of version 4 only).
+   */
+  applyTimestamp(
+    wall: number,
+    isClockReset: boolean,
+    lastEntryTime: number,
+    { index, time }: LogPosition,
+    spread = 0,
+    rules = RULES_V3,
+  ): void {
+    const estimate = wall === 0 && rules >= RULES_V4 ? Math.min(this.wallAt(time), Number.MAX_SAFE_INTEGER) : 0;
+    if (estimate > 0) this.#estimateTable.put(ROW_KEY, estimate);
+    else if (this.#estimate > 0) this.#estimateTable.delete(ROW_KEY);
+    this.#estimate = estimate;
+    const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);
+    const lastJump = date > this.dateAt(time) ? index : this.lastJump;
+    this.#row = [time, date, wall, ahead, lastJump];
+    this.#table.put(ROW_KEY, this.#row);
+    if (spread > 0) this.#spreadTable.put(ROW_KEY, spread);
+    else if (this.spread > 0) this.#spreadTable.delete(ROW_KEY);
+    this.spread = spread;
+  }
+
+  /**
+   * Computes the next timeline value and its lead over the clocks, which arises if cluster time ran fast. The timeline
+   * cannot run backwards, so it then runs slowly until the clocks have caught up.
+   */
+  #computeNext(
+    wall: number,
+    spread: number,
+    isClockReset: boolean,
+    time: number,
+    lastEntryTime: number,
+  ): readonly [date: number, ahead: number] {
+    const [clusterTime, date, previousWall, ahead] = this.#row ?? [0, 0, 0, 0];
+    if (previousWall === 0 || wall === 0 || isClockReset) return [this.dateAt(time), 0];
+    const byClocks = date - ahead + provenElapsed(wall - previousWall, this.spread, spread, time - clusterTime);
+    const minimum = this.dateAt(lastEntryTime) + minimumAdvance(time - lastEntryTime);
+    if (minimum - byClocks > AHEAD_MS_MAX) return [this.dateAt(time), 0];
+    return [Math.max(byClocks, minimum), Math.max(0, minimum - byClocks)];
+  }
+}
+
+/** Returns the ms that have certainly passed between two timestamps whose clock readings differ by `advance`. */
+function provenElapsed(advance: number, oldSpread: number, newSpread: number, elapsed_ms: number): number {
+  if (oldSpread === 0 && newSpread === 0) return advance;
+  // Each clock reading is a range that contains the true time, so only the gap between the two ranges is certain.
+  const proven = advance - oldSpread;
+  // Elapsed cluster time is a lower bound too, except that the leader's monotonic clock can run up to 5 % fast.
+  const slowerEnd = Math.min(advance, advance + newSpread - oldSpread);
+  return Math.max(proven, Math.min(elapsed_ms, slowerEnd), Math.floor((elapsed_ms * 19) / 20));
+}
+
+function minimumAdvance(elapsed_ms: number): number {
+  return Math.floor((elapsed_ms * 4) / 5);
+}

@@ -1,0 +1,76 @@
+/** The interfaces, real or simulated, through which a node gets time, sockets, randomness, files and state stores. */
+
+import type { ConcordError } from '../../protocol/errors.js';
+import type { Env } from '../../protocol/platform/env.js';
+import type { NodeAuthorities } from '../../protocol/tls/authorities.js';
+import type { PemFiles } from '../../protocol/tls/credentials.js';
+import type { Callback } from './callbacks.js';
+import type { ProcessProbe } from './process-probe.js';
+import type { StateStoreProvider } from './state-store.js';
+
+export { type Callback, type FileError, isOutOfSpace } from './callbacks.js';
+
+/** An open file. Reads can run concurrently, but the caller must serialize writes and syncs. */
+export interface File {
+  size(done: Callback<number>): void;
+  /** Reads `length` bytes, or fewer at the end of the file. May read into `target`, which must be large enough. */
+  read(offset: number, length: number, done: Callback<Buffer>, target?: Buffer): void;
+  /** Writes all of `data`, which must not change until `done`. Needs `sync` unless the file was opened as durable. */
+  write(offset: number, data: Buffer, done: Callback): void;
+  /** Performs fdatasync. After an error, nothing written since the last successful sync can be trusted. */
+  sync(done: Callback): void;
+  close(done: Callback): void;
+}
+
+export interface OpenOptions {
+  /** Creates the file if it does not exist. */
+  readonly create?: boolean;
+  /** Creates the file, and fails with EEXIST if it exists. */
+  readonly exclusive?: boolean;
+  /** Makes every write also sync its data. A failed write must then be treated as a failed sync. */
+  readonly durable?: boolean;
+  /** Lets writes bypass the page cache. Only for a new durable file that is written serially in whole sectors. */
+  readonly direct?: boolean;
+}
+
+/** A file system with absolute paths. Directory entries become durable only after `syncFolder`. */
+export interface FileSystem {
+  /** Creates a directory and its parents. Succeeds if the directory already exists. */
+  makeFolder(path: string, done: Callback): void;
+  /** Lists the names in a directory, sorted. Fails with ENOENT if the directory does not exist. */
+  list(path: string, done: Callback<string[]>): void;
+  /** Opens a file for reading and writing. */
+  open(path: string, options: OpenOptions, done: Callback<File>): void;
+  rename(from: string, to: string, done: Callback): void;
+  remove(path: string, done: Callback): void;
+  syncFolder(path: string, done: Callback): void;
+  /** Reports the free bytes on the disk that contains `directory`. A quota can allow less. */
+  room(directory: string, done: Callback<number>): void;
+}
+
+/** The TLS certificate that a node presents to peers and clients. */
+export interface NodeCertificate {
+  /** The name in the certificate, which is the cluster's name. */
+  readonly name: string;
+  /** When the certificate expires, in ms since 1970. */
+  readonly expires_at: number;
+  /** The PEM files that another node needs to join the cluster. */
+  readonly files: PemFiles;
+  readonly authorities: NodeAuthorities;
+  /** Why the certificate files on disk were rejected, or null if they are in use. */
+  readonly rejectionReason: string | null;
+  /** Overwrites the certificate files and starts using them. Identical files only test whether replacing would work. */
+  replace(files: PemFiles, done: (error: ConcordError | null) => void): void;
+}
+
+export interface Environment extends Env {
+  /** Returns this machine's wall-clock time, in ms since 1970. It can be wrong, and can jump at any time. */
+  wall(): number;
+  readonly files: FileSystem;
+  /** On-disk stores for state that does not fit in memory. */
+  readonly stores: StateStoreProvider;
+  /** The node's TLS certificate, if it has one. It can be rotated while the node runs. */
+  readonly certificate?: NodeCertificate;
+  /** Measures the node's process. Absent if the node has no process of its own. */
+  readonly process?: ProcessProbe;
+}

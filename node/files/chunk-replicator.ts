@@ -1,0 +1,274 @@
+/** Replicates a file's chunks to enough nodes, including this one if possible, before the file is committed. */
+import { ConcordError } from '../../protocol/errors.js';
+import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/schema/services/files.js';
+import { forEachLimited } from '../environment/callbacks.js';
+import type { CopyQuorum } from '../services/files/file-service.js';
+import { hashToBuffer } from '../services/files/rows.js';
+import type { ChunkFetcher } from './chunk-fetcher.js';
+import type { ChunkHolders } from './chunk-holders.js';
+import type { ChunkHash } from './chunks.js';
+import type { LocalChunks } from './local-chunks.js';
+import type { ChunkData } from './pack.js';
+import type { PeerChunks } from './peer-chunks.js';
+
+const CONCURRENT_SENDS_MAX = 4;
+const HASHES_MAX = FILE_SERVICE.limits.hashes_per_message_max.value;
+/** Error codes with which a node rejects a chunk's appended bytes, although it would accept the whole chunk. */
+const WHOLE_CHUNK_NEEDED_CODES: ReadonlySet<string> = new Set(['NO_COPY', 'UNKNOWN_COMMAND']);
+
+/** Newly created chunks, which no node has yet. */
+export type NewChunks = ReadonlyMap<ChunkHash, ChunkData>;
+const NO_NEW_CHUNKS: NewChunks = new Map();
+
+export interface ChunkReplicatorHost {
+  readonly self: string;
+  /** The members that are not leaving the cluster. */
+  members(): readonly string[];
+  /** Returns the copies that a new file needs among `members`. */
+  quorumOf(members: readonly string[]): CopyQuorum;
+  clusterTime(): number;
+}
+
+type ErrorCallback = (error: ConcordError | null) => void;
+
+/** Receives the nodes that have all chunks, and the cluster time from which they are guaranteed to retain them. */
+export type ReplicationCallback = (error: ConcordError | null, nodes: readonly string[], staged_at: number) => void;
+
+export class ChunkReplicator {
+  readonly #host: ChunkReplicatorHost;
+  readonly #local: LocalChunks;
+  readonly #peers: PeerChunks;
+  readonly #holders: ChunkHolders;
+  readonly #fetcher: ChunkFetcher;
+  /** The peer that most recently stored a chunk; '' if this node stored the latest copy. */
+  lastStoringPeer = '';
+
+  constructor(
+    host: ChunkReplicatorHost,
+    local: LocalChunks,
+    peers: PeerChunks,
+    holders: ChunkHolders,
+    fetcher: ChunkFetcher,
+  ) {
+    this.#host = host;
+    this.#local = local;
+    this.#peers = peers;
+    this.#holders = holders;
+    this.#fetcher = fetcher;
+  }
+
+  /** Writes a chunk to all members. Calls `done` once two nodes have it, so that the client can discard its copy. */
+  write(chunk: ChunkHash, data: Buffer, done: (error: ConcordError | null) => void): void {
+    const members = this.#host.members();
+    if (members.length === 0) {
+      // This node may not load the members for a long time, so let the client try another node.
+      done(new ConcordError('TOO_FEW_COPIES', this.#membersUnknownMessage));
+      return;
+    }
+    const needed = Math.min(2, members.length);
+    const reasons: string[] = [];
+    let storedCount = 0;
+    let isFinished = false;
+    const finish = (error: ConcordError | null) => {
+      isFinished = true;
+      done(error);
+    };
+    for (const node of members)
+      this.#writeTo(node, { chunk, data, prefix: null }, (error) => {
+        if (error === null) storedCount++;
+        else reasons.push(error.message);
+        if (isFinished) return;
+        if (storedCount >= needed) finish(null);
+        else if (storedCount + reasons.length === members.length)
+          finish(
+            new ConcordError(
+              'TOO_FEW_COPIES',
+              `only ${storedCount} of ${members.length} nodes stored the file chunk: ${reasons.join('; ')}`,
+            ),
+          );
+      });
+  }
+
+  /** Sends each node `newChunks` and any other chunks it lacks. Calls `done` once enough nodes have all chunks. */
+  replicate(
+    chunks: readonly ChunkHash[],
+    wanted: (typeof FILE_DURABILITY_LEVELS)[number],
+    done: ReplicationCallback,
+    newChunks = NO_NEW_CHUNKS,
+  ): void {
+    const members = this.#host.members();
+    if (members.length === 0) {
+      done(new ConcordError('RETRY', this.#membersUnknownMessage), [], 0);
+      return;
+    }
+    const quorum = this.#host.quorumOf(members);
+    const needed = wanted === 'all' ? members.length : quorum.nodes;
+    const confirmedAt = new Map<string, number>();
+    const reasons: string[] = [];
+    let remaining = members.length;
+    let isFinished = false;
+    const finish = (error: ConcordError | null) => {
+      isFinished = true;
+      done(error, [...confirmedAt.keys()], Math.min(this.#host.clusterTime(), ...confirmedAt.values()));
+    };
+    const checkQuorum = () => {
+      if (isFinished) return;
+      if (confirmedAt.size >= needed && quorum.isMetBy([...confirmedAt.keys()])) finish(null);
+      else if (remaining === 0) {
+        const zones = quorum.zones > 1 ? ` in at least ${quorum.zones} zones` : '';
+        const message = `${confirmedAt.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${reasons.join('; ')}`;
+        finish(new ConcordError('TOO_FEW_COPIES', message, { details: { nodes: [...confirmedAt.keys()], needed } }));
+      }
+    };
+    const validFrom = this.#holders.validFrom(this.#host.clusterTime());
+    for (const node of members) {
+      const time = this.#oldestConfirmation(node, chunks, validFrom);
+      if (time === undefined) continue;
+      remaining--;
+      confirmedAt.set(node, time);
+    }
+    checkQuorum();
+    // The remaining nodes fetch the chunks later.
+    if (isFinished) return;
+    for (const node of members)
+      if (!confirmedAt.has(node))
+        this.#replicateTo(node, chunks, newChunks, (error, time) => {
+          remaining--;
+          if (error === null) confirmedAt.set(node, time);
+          else reasons.push(error.message);
+          checkQuorum();
+        });
+  }
+
+  /** Checks that each chunk is on one of `nodes`. A node that does not respond is assumed to have all chunks. */
+  checkAllExist(chunks: readonly ChunkHash[], nodes: readonly string[], done: (allExist: boolean) => void): void {
+    const missing = new Set(chunks);
+    const queries: (readonly [node: string, batch: readonly ChunkHash[]])[] = [];
+    for (let at = 0; at < chunks.length; at += HASHES_MAX)
+      for (const node of nodes) queries.push([node, chunks.slice(at, at + HASHES_MAX)]);
+    const query = ([node, batch]: (typeof queries)[number], next: (error: null) => void) =>
+      this.#queryPresence(node, batch, (error, _, present) => {
+        for (const [i, chunk] of batch.entries()) if (error !== null || present[i] === true) missing.delete(chunk);
+        next(null);
+      });
+    forEachLimited(queries, nodes.length, query, () => done(missing.size === 0));
+  }
+
+  get #membersUnknownMessage(): string {
+    return `${this.#host.self} has just started and has not loaded the list of members yet`;
+  }
+
+  /** Returns the time of a node's oldest confirmation of the chunks; undefined unless it confirmed all since `from`. */
+  #oldestConfirmation(node: string, chunks: readonly ChunkHash[], from: number): number | undefined {
+    let since = this.#host.clusterTime();
+    for (const chunk of chunks) {
+      const time = this.#holders.confirmedAt(chunk, node, from);
+      if (time === undefined) return undefined;
+      since = Math.min(since, time);
+    }
+    return since;
+  }
+
+  /** Queries which of the chunks a node has, and sends it the missing ones. */
+  #replicateTo(
+    node: string,
+    chunks: readonly ChunkHash[],
+    newChunks: NewChunks,
+    done: (error: ConcordError | null, since: number) => void,
+  ): void {
+    const now = this.#host.clusterTime();
+    const validFrom = this.#holders.validFrom(now);
+    const unconfirmed: ChunkHash[] = [];
+    const missing: ChunkHash[] = [];
+    let since = now;
+    for (const chunk of chunks) {
+      const time = this.#holders.confirmedAt(chunk, node, validFrom);
+      if (time === undefined) (newChunks.has(chunk) ? missing : unconfirmed).push(chunk);
+      else since = Math.min(since, time);
+    }
+    const query = (from: number) => {
+      const batch = unconfirmed.slice(from, from + HASHES_MAX);
+      if (batch.length === 0) {
+        if (since < validFrom)
+          done(new ConcordError('NO_LEADER', `${node} has had no recent contact with the leader`), since);
+        else this.#sendChunks(node, missing, newChunks, (error) => done(error, since));
+        return;
+      }
+      this.#queryPresence(node, batch, (error, time, present) => {
+        if (error !== null) return done(error, 0);
+        since = Math.min(since, time);
+        for (const [i, chunk] of batch.entries())
+          if (present[i] === true) this.#holders.add(chunk, node, time);
+          else missing.push(chunk);
+        query(from + HASHES_MAX);
+      });
+    };
+    query(0);
+  }
+
+  #sendChunks(node: string, chunks: readonly ChunkHash[], newChunks: NewChunks, done: ErrorCallback): void {
+    const sendChunk = (chunk: ChunkHash, next: ErrorCallback) => {
+      const bytes = newChunks.get(chunk);
+      if (bytes !== undefined) this.#sendNewChunk(node, bytes, next);
+      else if (node === this.#host.self)
+        this.#fetcher.fetch(chunk, (error) => this.#recordLocalCopy(chunk, error, next));
+      else
+        this.#fetcher.read(chunk, (error, data) => {
+          if (data === null) next(error);
+          else this.#writeTo(node, { chunk, data, prefix: null }, next);
+        });
+    };
+    forEachLimited(chunks, CONCURRENT_SENDS_MAX, sendChunk, done);
+  }
+
+  /** Sends a new chunk to a node. Falls back to the whole chunk if the node lacks the parent chunk. */
+  #sendNewChunk(node: string, bytes: ChunkData, done: ErrorCallback): void {
+    const { chunk, data, prefix } = bytes;
+    this.#writeTo(node, bytes, (error) => {
+      if (prefix === null || error === null || !WHOLE_CHUNK_NEEDED_CODES.has(error.code)) done(error);
+      else
+        this.#fetcher.read(prefix.parent, (readError, parentData) => {
+          if (parentData === null) done(readError);
+          else {
+            const whole = Buffer.concat([parentData.subarray(0, prefix.parentBytes), data]);
+            this.#writeTo(node, { chunk, data: whole, prefix: null }, done);
+          }
+        });
+    });
+  }
+
+  #recordLocalCopy(chunk: ChunkHash, error: ConcordError | null, done: (error: ConcordError | null) => void): void {
+    if (error === null) this.#holders.add(chunk, this.#host.self, this.#host.clusterTime());
+    done(error);
+  }
+
+  #writeTo(node: string, bytes: ChunkData, done: ErrorCallback): void {
+    const onWritten = (error: ConcordError | null, time: unknown) => {
+      if (error === null) {
+        this.#holders.add(bytes.chunk, node, Number(time));
+        this.lastStoringPeer = node === this.#host.self ? '' : node;
+      }
+      done(error);
+    };
+    if (node === this.#host.self) this.#local.write(bytes, onWritten);
+    else this.#peers.write(node, bytes, onWritten);
+  }
+
+  #queryPresence(
+    node: string,
+    chunks: readonly ChunkHash[],
+    done: (error: ConcordError | null, time: number, present: readonly unknown[]) => void,
+  ): void {
+    if (node === this.#host.self) {
+      this.#local.checkPresence(chunks, (time, present) => done(null, time, present));
+      return;
+    }
+    const createRequest = (correlation: number) =>
+      ({ kind: 'chunks_have', correlation, hashes: chunks.map(hashToBuffer) }) as const;
+    this.#peers.request(node, createRequest, (error, value) => {
+      const [time, present] = Array.isArray(value) ? value : [];
+      if (error !== null || !Array.isArray(present)) done(error ?? new ConcordError('INTERNAL'), 0, []);
+      else done(null, Number(time), present);
+    });
+  }
+}

@@ -1,0 +1,133 @@
+/** Schedules the periodic work on a node's chunks: garbage collection and scrubbing. */
+import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
+import type { GarbageCollector, GarbageCollectorHost } from './garbage-collector.js';
+import { type Scrubber, ScrubFindings, type Throttle } from './scrubber.js';
+import { DOWNTIME_FRACTION_MAX } from './settings.js';
+
+/** How many times per grace period the node checks whether a garbage collection is due. */
+const GC_CHECKS_PER_GRACE_PERIOD = 20;
+/** The interval between garbage collections while they still find garbage, as a fraction of the grace period. */
+const GC_INTERVAL_FRACTION = 1 / 3;
+/** A light scrub checks that all chunks are present. */
+const LIGHT_SCRUB_DELAY_MS = 5000;
+const LIGHT_SCRUB_INTERVAL_MS = 86_400_000;
+/** A deep scrub reads and verifies the bytes of all chunks. */
+const DEEP_SCRUB_DELAY_MS = 600_000;
+const DEEP_SCRUB_INTERVAL_MS = 7 * LIGHT_SCRUB_INTERVAL_MS;
+/** After each chunk, a scrub pauses for this multiple of the check's duration, so that client requests go first. */
+const SCRUB_PAUSE_FACTOR = 10;
+const SCRUB_PAUSE_MS_MIN = 2;
+
+type MaintenanceHost = Pick<GarbageCollectorHost, 'metadata' | 'clusterTime'>;
+
+export class MaintenanceScheduler {
+  readonly findings = new ScrubFindings();
+  readonly #host: MaintenanceHost;
+  readonly #timers: TimerHeap;
+  readonly #collector: GarbageCollector;
+  readonly #scrubber: Scrubber;
+  readonly #keep_ms: number;
+  /** The start of this process, and of the last garbage collection, both in cluster time. */
+  #startClusterTime = 0;
+  #lastCollectedAt = Number.NEGATIVE_INFINITY;
+  #startedAt_ms = 0;
+  /** The range of cluster time for which the previous process saved all chunk uses; null if it saved none. */
+  #savedRange: { readonly since: number; readonly until: number } | null = null;
+  /** True if the last garbage collection found no garbage, and no chunk can have become garbage since. */
+  #isClean = false;
+  #isStarted = false;
+  readonly #collectTimer = new CallbackTimer(() => this.#collectIfDue());
+
+  constructor(
+    host: MaintenanceHost,
+    timers: TimerHeap,
+    collector: GarbageCollector,
+    scrubber: Scrubber,
+    keep_ms: number,
+  ) {
+    this.#host = host;
+    this.#timers = timers;
+    this.#collector = collector;
+    this.#scrubber = scrubber;
+    this.#keep_ms = keep_ms;
+  }
+
+  get isStarted(): boolean {
+    return this.#isStarted;
+  }
+
+  start(): void {
+    if (this.#isStarted || this.#host.metadata() === null) return;
+    this.#isStarted = true;
+    // Chunk uses before this start are unknown, so every chunk counts as used now.
+    this.#startClusterTime = this.#host.clusterTime();
+    this.#startedAt_ms = this.#timers.now();
+    this.#timers.set(this.#collectTimer, this.#keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
+    this.#scheduleScrub(LIGHT_SCRUB_DELAY_MS, LIGHT_SCRUB_INTERVAL_MS, false);
+    this.#scheduleScrub(DEEP_SCRUB_DELAY_MS, DEEP_SCRUB_INTERVAL_MS, true);
+  }
+
+  /** Records that the previous process saved all chunk uses between these two cluster times. */
+  restoreSavedRange(since: number, until: number): void {
+    this.#savedRange = { since, until };
+  }
+
+  /** The cluster time since which all chunk uses are known. */
+  get usesKnownSince(): number {
+    // At startup, this node's cluster time may have been hours old. The local clock bounds the time elapsed since then.
+    const estimatedStart = this.#host.clusterTime() - (this.#timers.now() - this.#startedAt_ms);
+    this.#startClusterTime = Math.max(this.#startClusterTime, Math.ceil(estimatedStart));
+    const { since = 0, until = 0 } = this.#savedRange ?? {};
+    const isSavedRangeValid =
+      this.#savedRange !== null && this.#startClusterTime - until <= DOWNTIME_FRACTION_MAX * this.#keep_ms;
+    return isSavedRangeValid ? since : this.#startClusterTime;
+  }
+
+  /** Called when a chunk arrives or a file version is removed, since either can create garbage. */
+  markGarbagePossible(): void {
+    this.#isClean = false;
+  }
+
+  #collectIfDue(): void {
+    const keep_ms = this.#keep_ms;
+    const reschedule = () => this.#timers.set(this.#collectTimer, keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
+    const time = this.#host.clusterTime();
+    const due = Math.max(this.usesKnownSince + keep_ms, this.#lastCollectedAt + keep_ms * GC_INTERVAL_FRACTION);
+    if (this.#host.metadata() === null || this.#isClean || time < due) {
+      reschedule();
+      return;
+    }
+    this.#isClean = true;
+    this.#collector.collect((garbageCount) => {
+      if (garbageCount !== 0) this.#isClean = false;
+      if (garbageCount !== null) this.#lastCollectedAt = time;
+      reschedule();
+    });
+  }
+
+  #scheduleScrub(delay_ms: number, interval_ms: number, deep: boolean): void {
+    const timer = new CallbackTimer(() =>
+      this.#scrubber.scrubAll(
+        () => this.#host.metadata(),
+        { deep, repair: true },
+        this.findings,
+        this.#createThrottle(),
+        () => this.#timers.set(timer, interval_ms),
+      ),
+    );
+    this.#timers.set(timer, delay_ms);
+  }
+
+  /** Returns a throttle that pauses after each chunk, in proportion to the duration of the chunk's check. */
+  #createThrottle(): Throttle {
+    let resumedAt = this.#timers.now();
+    return (next) => {
+      const ms = Math.max(SCRUB_PAUSE_MS_MIN, SCRUB_PAUSE_FACTOR * (this.#timers.now() - resumedAt));
+      const resumeTimer = new CallbackTimer(() => {
+        resumedAt = this.#timers.now();
+        next();
+      });
+      this.#timers.set(resumeTimer, ms);
+    };
+  }
+}

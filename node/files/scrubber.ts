@@ -1,0 +1,130 @@
+/** Checks that the chunks of files are present and intact, and fetches missing or corrupt chunks from other nodes. */
+import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
+import { forEachLimited } from '../environment/callbacks.js';
+import type { FileService } from '../services/files/file-service.js';
+import type { VersionRow } from '../services/files/rows.js';
+import type { ChunkFetcher } from './chunk-fetcher.js';
+import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
+import type { LocalChunks } from './local-chunks.js';
+
+const CONCURRENT_CHECKS_MAX = 2;
+/** Interval between polls for the file metadata while a snapshot is replacing it. */
+const METADATA_POLL_MS = 100;
+
+export interface ScrubOptions {
+  /** If true, reads and verifies each chunk's bytes. Otherwise only checks that the chunk is present. */
+  readonly deep: boolean;
+  /** If true, fetches missing and corrupt chunks from other nodes. */
+  readonly repair: boolean;
+}
+
+export class ScrubFindings {
+  /** Chunk counts. `bad` chunks were missing or corrupt, and `repaired` counts the bad chunks that were fetched. */
+  checked = 0;
+  bad = 0;
+  repaired = 0;
+  /** Bytes read from the local disk or fetched from other nodes. */
+  bytes = 0;
+}
+
+export class Scrubber {
+  readonly #local: LocalChunks;
+  readonly #fetcher: ChunkFetcher;
+  /** Called with a version's number if no node could supply one of its chunks. */
+  readonly #onVersionLost: (version: number) => void;
+  readonly #timers: TimerHeap;
+
+  constructor(local: LocalChunks, fetcher: ChunkFetcher, onVersionLost: (version: number) => void, timers: TimerHeap) {
+    this.#local = local;
+    this.#fetcher = fetcher;
+    this.#onVersionLost = onVersionLost;
+    this.#timers = timers;
+  }
+
+  /** Checks all files in order, and waits while the file metadata is being replaced. `throttle` runs between chunks. */
+  scrubAll(
+    metadata: () => FileService | null,
+    options: ScrubOptions,
+    findings: ScrubFindings,
+    throttle: Throttle,
+    done: () => void,
+  ): void {
+    const next = (after: string) => {
+      const files = metadata();
+      if (files === null) {
+        this.#timers.set(new CallbackTimer(() => next(after)), METADATA_POLL_MS);
+        return;
+      }
+      const [path, row] = files.fileAfter(after) ?? [];
+      if (path === undefined || row === undefined) done();
+      else this.scrubFile(row.versions, options, findings, throttle, () => this.#timers.defer(() => next(path)));
+    };
+    next('');
+  }
+
+  /** Checks the versions of one file. A chunk that several versions share is checked once. */
+  scrubFile(
+    versions: readonly VersionRow[],
+    options: ScrubOptions,
+    findings: ScrubFindings,
+    throttle: Throttle,
+    done: () => void,
+  ): void {
+    const checkedChunks = new Map<ChunkHash, boolean>();
+    const checkVersion = ({ number, root, size }: VersionRow, onChecked: () => void) => {
+      let isIntact = true;
+      const finish = () => {
+        if (!isIntact && options.repair) this.#onVersionLost(number);
+        onChecked();
+      };
+      const checkOnce = (name: ChunkHash, next: () => void) => {
+        const wasPresent = checkedChunks.get(name);
+        if (wasPresent === false) isIntact = false;
+        if (wasPresent !== undefined) return next();
+        this.#checkChunk(name, options, findings, (isPresent) => {
+          checkedChunks.set(name, isPresent);
+          if (!isPresent) isIntact = false;
+          throttle(next);
+        });
+      };
+      if (size === 0) return finish();
+      checkOnce(root, () => {
+        if (!hasIndex(size) || !isIntact) finish();
+        else
+          this.#local.read(root, (index) => {
+            const chunks = (index && parseChunkIndex(index, size)) ?? [];
+            forEachLimited(chunks, CONCURRENT_CHECKS_MAX, checkOnce, finish);
+          });
+      });
+    };
+    forEachLimited(versions, 1, checkVersion, done);
+  }
+
+  #checkChunk(
+    chunk: ChunkHash,
+    { deep, repair }: ScrubOptions,
+    findings: ScrubFindings,
+    done: (isPresent: boolean) => void,
+  ): void {
+    const onResult = (isPresent: boolean, bytes: number, isCorrupt: boolean) => {
+      findings.checked++;
+      findings.bytes += bytes;
+      if (isPresent) return done(true);
+      findings.bad++;
+      if (!repair) done(false);
+      else
+        this.#fetcher.fetch(chunk, (error, data) => {
+          if (error === null) findings.repaired++;
+          findings.bytes += data?.length ?? 0;
+          // A corrupt chunk that could not be replaced must not count as present.
+          if (error !== null && isCorrupt) this.#local.store.discardCorrupt(chunk);
+          done(error === null);
+        });
+    };
+    if (deep) this.#local.read(chunk, (data, isCorrupt) => onResult(data !== null, data?.length ?? 0, isCorrupt));
+    else this.#local.checkPresence([chunk], (_, [isPresent]) => onResult(isPresent === true, 0, false));
+  }
+}
+
+/** Calls `next` after a delay, to limit the load that a scrub causes. */
+export type Throttle = (next: () => void) => void;

@@ -1,0 +1,200 @@
+/**
+ * Fetches the chunks of all file versions to this node, and reports which versions it has. Version numbers increase, so
+ * the scan resumes at the last checked version, and the work is proportional to what is new or missing.
+ */
+
+import type { ConcordError } from '../../protocol/errors.js';
+import { CallbackTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
+import { forEachLimited } from '../environment/callbacks.js';
+import type { FileService } from '../services/files/file-service.js';
+import type { VersionRow } from '../services/files/rows.js';
+import type { ChunkFetcher } from './chunk-fetcher.js';
+import type { ChunkStore } from './chunk-store.js';
+import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
+import type { PeerChunks } from './peer-chunks.js';
+
+/** Concurrency limits: chunks per version, and total bytes. Each version counts as at least `VERSION_BYTES_MIN`. */
+const CONCURRENT_CHUNKS_MAX = 2;
+const IN_FLIGHT_BYTES_MAX = 4 << 20;
+const VERSION_BYTES_MIN = 64 << 10;
+/** Maximum number of versions checked per loop iteration, if all their chunks are present. */
+const SCAN_BATCH_MAX = 500;
+const FETCH_RETRY_MS = 5000;
+/** Delay before this node reports changes in its versions; the longer delay applies if only the scan advanced. */
+const REPORT_DELAY_MS = 1000;
+const PROGRESS_REPORT_DELAY_MS = 60_000;
+const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
+
+export interface VersionSyncHost {
+  readonly self: string;
+  /** The file names and versions that this node has applied; null while a snapshot is replacing them. */
+  metadata(): FileService | null;
+  /** Records in the coordination group which versions this node has. `done` receives true on success. */
+  reportVersions(upTo: number, missing: readonly number[], done: (isReported: boolean) => void): void;
+}
+
+export class VersionSync {
+  readonly #host: VersionSyncHost;
+  readonly #store: ChunkStore;
+  readonly #peers: PeerChunks;
+  readonly #fetcher: ChunkFetcher;
+  /** All versions up to this number have been checked; null before the first check. */
+  #checkedUpTo: number | null = null;
+  /** Checked versions that lack chunks on this node. The value is true while a version is being fetched. */
+  readonly #missingVersions = new Map<number, boolean>();
+  #retryQueue: number[] = [];
+  #in_flight_bytes = 0;
+  #isRunning = false;
+  /** True after a fetched chunk did not fit on the disk. Prevents fetching the same chunks in a loop. */
+  #isDiskFull = false;
+  readonly #retryTimer = new CallbackTimer(() => {
+    this.#isDiskFull = false;
+    this.retryMissing();
+  });
+  readonly #reportTimer = new CallbackTimer(() => this.#report());
+  #isReporting = false;
+  #hasUnreportedChanges = false;
+  #reportedUpTo = 0;
+
+  constructor(host: VersionSyncHost, store: ChunkStore, peers: PeerChunks, fetcher: ChunkFetcher) {
+    this.#host = host;
+    this.#store = store;
+    this.#peers = peers;
+    this.#fetcher = fetcher;
+  }
+
+  /** The number of checked versions that lack chunks on this node. */
+  get missingCount(): number {
+    return this.#missingVersions.size;
+  }
+
+  /** Starts fetching any new file versions. Called when entries may have been applied. */
+  checkNewVersions(): void {
+    const metadata = this.#host.metadata();
+    if (metadata === null) return;
+    if (this.#checkedUpTo === null) this.#resume(metadata);
+    if ((this.#checkedUpTo ?? 0) < metadata.lastChange) this.#run();
+  }
+
+  /** Retries the missing versions, because another node may have their chunks by now. */
+  retryMissing(): void {
+    this.#retryQueue = [...this.#missingVersions].flatMap(([number, isFetching]) => (isFetching ? [] : [number]));
+    this.#run();
+  }
+
+  /** Called when this node has lost a chunk of the version `number`. */
+  onVersionLost(number: number): void {
+    if (this.#missingVersions.has(number) || number > (this.#checkedUpTo ?? 0)) return;
+    this.#missingVersions.set(number, false);
+    this.#scheduleReport(REPORT_DELAY_MS);
+    this.retryMissing();
+  }
+
+  /** Resumes from the progress that this node reported before it restarted. */
+  #resume(metadata: FileService): void {
+    const { upTo = 0, missing = [] } = metadata.reportOf(this.#host.self) ?? {};
+    this.#checkedUpTo = upTo;
+    this.#reportedUpTo = upTo;
+    for (const number of missing) this.#missingVersions.set(number, false);
+    if (this.#missingVersions.size > 0) this.#peers.timers.set(this.#retryTimer, REPORT_DELAY_MS);
+  }
+
+  /** Processes further versions until the concurrency limit is reached. */
+  #run(): void {
+    // `#syncNext` can complete synchronously, and then re-enters this method.
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    let remaining = SCAN_BATCH_MAX;
+    while (remaining > 0 && this.#syncNext()) remaining--;
+    this.#isRunning = false;
+    if (remaining === 0) this.#peers.timers.defer(() => this.#run());
+  }
+
+  /** Starts syncing one version. Returns false if there is nothing to do now. */
+  #syncNext(): boolean {
+    const metadata = this.#host.metadata();
+    if (metadata === null || this.#isDiskFull || this.#in_flight_bytes >= IN_FLIGHT_BYTES_MAX) return false;
+    const retryNumber = this.#retryQueue.shift();
+    if (retryNumber !== undefined) {
+      const version = metadata.findVersion(retryNumber);
+      if (version === undefined) this.#markComplete(retryNumber, true);
+      else if (this.#missingVersions.get(retryNumber) === false) this.#syncVersion(version);
+      return true;
+    }
+    if (this.#missingVersions.size >= MISSING_MAX) return false;
+    const [version] = metadata.versionsAfter(this.#checkedUpTo ?? 0);
+    this.#checkedUpTo = version?.number ?? metadata.lastChange;
+    if (version !== undefined) this.#syncVersion(version);
+    else if (this.#checkedUpTo > this.#reportedUpTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
+    return version !== undefined;
+  }
+
+  #syncVersion({ number, root, size, nodes }: VersionRow): void {
+    const shouldReport = this.#missingVersions.has(number) || !nodes.split(' ').includes(this.#host.self);
+    const bytes = Math.min(Math.max(size, VERSION_BYTES_MIN), CONCURRENT_CHUNKS_MAX * CHUNK_BYTES);
+    this.#in_flight_bytes += bytes;
+    this.#missingVersions.set(number, true);
+    const finish = (error: ConcordError | null) => {
+      this.#in_flight_bytes -= bytes;
+      if (error === null) this.#markComplete(number, shouldReport);
+      else {
+        this.#missingVersions.set(number, false);
+        this.#isDiskFull ||= error.code === 'NO_SPACE';
+        this.#scheduleReport(REPORT_DELAY_MS);
+        if (this.#retryTimer.slot === UNSET_SLOT) this.#peers.timers.set(this.#retryTimer, FETCH_RETRY_MS);
+      }
+      this.#run();
+    };
+    this.#fetchMissing(size === 0 ? [] : [root], (error) => {
+      if (error !== null || !hasIndex(size)) finish(error);
+      else
+        this.#fetcher.read(root, (readError, index) => {
+          const chunks = index === null ? null : parseChunkIndex(index, size);
+          if (chunks === null) finish(readError);
+          else this.#fetchMissing(chunks, finish);
+        });
+    });
+  }
+
+  #markComplete(number: number, shouldReport: boolean): void {
+    this.#missingVersions.delete(number);
+    if (shouldReport) this.#scheduleReport(REPORT_DELAY_MS);
+  }
+
+  #fetchMissing(chunks: readonly ChunkHash[], done: (error: ConcordError | null) => void): void {
+    const fetchIfMissing = (chunk: ChunkHash, next: (error: ConcordError | null) => void) =>
+      this.#store.has(chunk, (isPresent) => {
+        if (isPresent) next(null);
+        else this.#fetcher.fetchIncrementally(chunk, next);
+      });
+    forEachLimited(chunks, CONCURRENT_CHUNKS_MAX, fetchIfMissing, done);
+  }
+
+  #scheduleReport(within_ms: number): void {
+    if (within_ms === REPORT_DELAY_MS) this.#hasUnreportedChanges = true;
+    const { timers } = this.#peers;
+    if (
+      this.#isReporting ||
+      (this.#reportTimer.slot !== UNSET_SLOT && this.#reportTimer.at_ms <= timers.now() + within_ms)
+    )
+      return;
+    timers.set(this.#reportTimer, within_ms);
+  }
+
+  #report(): void {
+    if (this.#isReporting) return;
+    const all = [...this.#missingVersions.keys()].sort((a, b) => a - b);
+    const missing = all.slice(0, MISSING_MAX);
+    // A report holds at most `MISSING_MAX` missing versions, so it covers only the versions before the next one.
+    const upTo = (all[MISSING_MAX] ?? (this.#checkedUpTo ?? 0) + 1) - 1;
+    this.#isReporting = true;
+    this.#hasUnreportedChanges = false;
+    this.#host.reportVersions(upTo, missing, (isReported) => {
+      this.#isReporting = false;
+      if (isReported) this.#reportedUpTo = upTo;
+      if (!isReported || this.#hasUnreportedChanges) this.#scheduleReport(REPORT_DELAY_MS);
+      else if ((this.#checkedUpTo ?? 0) > upTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
+    });
+  }
+}

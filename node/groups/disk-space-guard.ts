@@ -1,0 +1,97 @@
+/**
+ * Handles low disk space. The node transfers its leaderships to members that have space or, failing that, rejects
+ * commands that need space. If no further entry or vote fits, it stops leading, voting and following.
+ */
+
+import type { Gossip } from '../network/gossip.js';
+import type { RaftGroup } from '../raft/group.js';
+import type { GroupId } from '../raft/types.js';
+import type { WriteAheadLog } from '../storage/write-ahead-log.js';
+import type { Groups } from './groups.js';
+
+const SPACE_POLL_MS = 100;
+/** Election timeouts between attempts to transfer a leadership. Each attempt can block commands for one timeout. */
+const TRANSFER_BACKOFF_TIMEOUTS = 3;
+/** Peer messages that are ignored while the disk is full, because following and voting require writes. */
+const KINDS_REQUIRING_WRITES: ReadonlySet<string> = new Set(['append', 'vote_request', 'timeout_now']);
+
+export class DiskSpaceGuard {
+  readonly #log: WriteAheadLog;
+  readonly #groups: Groups;
+  readonly #election_ms: number;
+  readonly #isLowOnSpace: () => boolean;
+  readonly #gossip: () => Gossip;
+  /** The time and term of the last attempt to transfer each group's leadership. */
+  readonly #lastTransfers = new Map<GroupId, { readonly term: number; readonly at: number }>();
+  /** The monotonic time at which the disk became full; null while it has space. */
+  #fullSince: number | null = null;
+
+  constructor(
+    log: WriteAheadLog,
+    groups: Groups,
+    election_ms: number,
+    isLowOnSpace: () => boolean,
+    gossip: () => Gossip,
+  ) {
+    this.#log = log;
+    this.#groups = groups;
+    this.#election_ms = election_ms;
+    this.#isLowOnSpace = isLowOnSpace;
+    this.#gossip = gossip;
+  }
+
+  get isFull(): boolean {
+    return this.#log.spaceStatus() === 'full';
+  }
+
+  /**
+   * True if a group that this node leads must reject commands that need space. While a majority has space, another
+   * member is about to take over. Otherwise, each command would use up the space needed by commands that free space.
+   */
+  mustRejectCommands(raft: Pick<RaftGroup, 'id' | 'term' | 'isQuorum'>, now: number): boolean {
+    const isLow = this.#isLowOnSpace();
+    if (!isLow && !this.#gossip().isAnyPeerLowOnSpace) return false;
+    const peersWithSpace = this.#gossip().peersWithSpace();
+    if (!raft.isQuorum((id) => (id === this.#groups.multiRaft.self ? !isLow : peersWithSpace.includes(id))))
+      return true;
+    if (!isLow) return false;
+    const lastTransfer = this.#lastTransfers.get(raft.id);
+    const hasTransferFailed = lastTransfer?.term === raft.term && now > lastTransfer.at + this.#election_ms;
+    return this.isFull || hasTransferFailed;
+  }
+
+  shouldIgnore(kind: string): boolean {
+    return KINDS_REQUIRING_WRITES.has(kind) && this.isFull;
+  }
+
+  /** Called after each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. */
+  poll(now: number): void {
+    this.#handleLowSpace(now);
+    if (!this.isFull) this.#fullSince = null;
+    else this.#fullSince ??= now;
+    if (this.#fullSince === null) return;
+    const isTransferOverdue = now - this.#fullSince > this.#election_ms;
+    if (isTransferOverdue || !this.#groups.transferLeaderships(now))
+      for (const { raft } of this.#groups.replicas()) raft.resign('the disk is full', now);
+  }
+
+  #handleLowSpace(now: number): void {
+    const isLow = this.#isLowOnSpace();
+    this.#gossip().setLowOnSpace(isLow);
+    if (!isLow || this.isFull) return;
+    const peersWithSpace = this.#gossip().peersWithSpace();
+    for (const { raft } of this.#groups.replicas()) {
+      if (!raft.isLeader) continue;
+      const lastTransfer = this.#lastTransfers.get(raft.id);
+      if (lastTransfer?.term === raft.term && now < lastTransfer.at + TRANSFER_BACKOFF_TIMEOUTS * this.#election_ms)
+        continue;
+      if (peersWithSpace.some((id) => raft.transferLeadership(id, now)))
+        this.#lastTransfers.set(raft.id, { term: raft.term, at: now });
+    }
+  }
+
+  /** Returns the earliest monotonic time of the next loop iteration. With a full disk there is little to do. */
+  earliestWakeTime(now: number): number {
+    return this.isFull ? now + SPACE_POLL_MS : 0;
+  }
+}

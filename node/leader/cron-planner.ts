@@ -1,0 +1,262 @@
+/**
+ * Plans the cron schedules of a shard. If a schedule is new or has just run, the leader proposes an entry with its next
+ * run time. A new leader, or one whose wall clock was set back, also reviews all existing plans.
+ */
+import { clipText } from '../../protocol/encoding/fields.js';
+import { LIMITS } from '../../protocol/limits.js';
+import {
+  encodePlanEntry,
+  encodeWallPlanEntry,
+  PLANS_MAX,
+  WALL_PLANS_MAX,
+  type WallPlannedRun,
+} from '../engine/log-entries.js';
+import { RULES_V4 } from '../engine/rules.js';
+import type { UnplannedSchedule } from '../engine/service.js';
+import { compareStrings } from '../engine/tables/table-keys.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
+import { QueueService } from '../services/queues/queues.js';
+import type { ScheduleDueKey, Schedules } from '../services/queues/schedules.js';
+import { type NextRun, planRun, reviewRun } from './next-run.js';
+
+const PLAN_ENTRY_VERSION = 3;
+/** Delay before a plan entry is proposed again, because a leadership transfer can drop the first proposal. */
+const REPROPOSE_MS = 2000;
+/** Retry delay if the wall-clock time is unknown, or if no waiting schedule can be planned. */
+const RETRY_MS = 100;
+/** The planner yields after computing for this long, and continues in a later loop iteration. */
+const WORK_MS_MAX = 5;
+/** Limits the total length of the queue names, schedule names and problem texts in one plan entry. */
+const ENTRY_CHARACTERS_MAX = 100_000;
+/** The planner reviews all plans if the logged wall-clock time moves back by more than this. */
+const CLOCK_SET_BACK_MS = 1000;
+/** Maximum number of schedule problems that a leader logs per term. `queue.schedules` lists all of them. */
+const LOGGED_PROBLEMS_MAX = 100;
+/** A schedule counts as frequent, and is planned before the others, if its runs are at most this far apart. */
+const FREQUENT_PERIOD_MS = 2000;
+/** Limits the frequent schedules that are planned first, so that most of a plan entry is left for the others. */
+const FREQUENT_MAX = 50;
+const FIRST_KEY: ScheduleDueKey = [0, '', ''];
+
+/** Logs that a schedule cannot run, or may run at unintended times. */
+export type ProblemReporter = (fields: { group: string; queue: string; schedule: string; problem: string }) => void;
+
+/** Collects the schedule plans for one log entry. */
+class PlanBatch {
+  readonly plans: WallPlannedRun[] = [];
+  #characters = 0;
+  readonly #plans_max: number;
+  readonly #shard: Replica;
+  readonly #deadline: number;
+
+  constructor(shard: Replica, plans_max: number) {
+    this.#shard = shard;
+    this.#plans_max = plans_max;
+    this.#deadline = shard.time + WORK_MS_MAX;
+  }
+
+  get isClosed(): boolean {
+    const isFull = this.plans.length >= this.#plans_max || this.#characters >= ENTRY_CHARACTERS_MAX;
+    return isFull || this.#shard.time >= this.#deadline;
+  }
+
+  add({ queue, name, made, last }: UnplannedSchedule, { next, problem }: NextRun): void {
+    this.plans.push([queue, name, made, last, next, clipText(problem, LIMITS.message_length_max)]);
+    this.#characters += queue.length + name.length + problem.length;
+  }
+}
+
+export class CronPlanner {
+  readonly #shard: Replica;
+  readonly #logProblem: ProblemReporter;
+  /** The Raft term for which the planner's state is valid. */
+  #term: number | undefined;
+  #lastCheckedIndex = -1;
+  #nextCheckAt = Number.POSITIVE_INFINITY;
+  /** The shard's plan counters when the in-flight entry was proposed, and the key at which its review started. */
+  #inFlight:
+    | { readonly applied: number; readonly cut: number; readonly review: ScheduleDueKey | undefined }
+    | undefined;
+  #lastVisited: UnplannedSchedule | undefined;
+  /** Frequent schedules and their next run, keyed by `made`. They cannot wait behind thousands of other schedules. */
+  readonly #frequent = new Map<number, { readonly queue: string; readonly name: string; readonly next: number }>();
+  /** The schedule key at which the review of existing plans continues. Undefined if all plans are reviewed. */
+  #reviewCursor: ScheduleDueKey | undefined;
+  /** The planner alternates between reviewing and planning, so that neither starves the other. */
+  #lastPassWasReview = false;
+  /** The highest difference between logged wall-clock time and cluster time since the review started, in ms. */
+  #highestWallOffset = Number.NEGATIVE_INFINITY;
+  /** The schedules whose problem has been logged, identified by their `made` index. */
+  readonly #loggedProblems = new Set<number>();
+
+  constructor(shard: Replica, report: ProblemReporter = () => {}) {
+    this.#shard = shard;
+    this.#logProblem = report;
+  }
+
+  onIterationEnd(now: number): void {
+    const schedules = now >= this.deadline() ? this.#schedules : undefined;
+    if (schedules !== undefined) this.#proposePlans(schedules, now);
+  }
+
+  /** Entries are applied after `onIterationEnd`, so this also detects schedules that have become unplanned since. */
+  deadline(): number {
+    const { raft, applied, suspended } = this.#shard;
+    if (!raft.isEstablishedLeader || suspended) return Number.POSITIVE_INFINITY;
+    if (raft.term !== this.#term) this.#startTerm(raft.term);
+    const schedules = applied === this.#lastCheckedIndex ? undefined : this.#schedules;
+    if (schedules === undefined) return this.#nextCheckAt;
+    this.#lastCheckedIndex = applied;
+    const inFlight = this.#inFlight;
+    if (inFlight?.applied === schedules.plansApplied) return this.#nextCheckAt;
+    if (inFlight !== undefined) this.#clearInFlight(inFlight.cut === schedules.plansTruncated);
+    this.#detectClockSetBack();
+    if (this.#nextCheckAt === Number.POSITIVE_INFINITY && (schedules.hasUnplanned || this.#isReviewing))
+      this.#nextCheckAt = 0;
+    return this.#nextCheckAt;
+  }
+
+  /** Not cached, because a snapshot replaces the state machine. */
+  get #schedules(): Schedules | undefined {
+    return this.#shard.machine.service(QueueService)?.schedules;
+  }
+
+  get #usesWallClock(): boolean {
+    return this.#shard.machine.rules.version >= RULES_V4;
+  }
+
+  get #isReviewing(): boolean {
+    return this.#reviewCursor !== undefined && this.#usesWallClock;
+  }
+
+  #startTerm(term: number): void {
+    this.#term = term;
+    this.#lastCheckedIndex = -1;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
+    this.#inFlight = undefined;
+    this.#reviewCursor = FIRST_KEY;
+    this.#highestWallOffset = Number.NEGATIVE_INFINITY;
+    this.#loggedProblems.clear();
+  }
+
+  /** If the plan entry was lost or only partly applied (`isComplete` is false), its part of the review is repeated. */
+  #clearInFlight(isComplete: boolean): void {
+    if (!isComplete) this.#reviewCursor = this.#inFlight?.review;
+    this.#inFlight = undefined;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
+  }
+
+  /** Restarts the review if the wall clock was set back. After a forward jump, planned runs simply become due. */
+  #detectClockSetBack(): void {
+    const { timeline, time } = this.#shard.machine;
+    const wall = timeline.wallAt(time);
+    if (wall === 0) return;
+    const isSetBack = wall - time < this.#highestWallOffset - CLOCK_SET_BACK_MS;
+    if (isSetBack) this.#reviewCursor = FIRST_KEY;
+    if (isSetBack || wall - time > this.#highestWallOffset) this.#highestWallOffset = wall - time;
+  }
+
+  #proposePlans(schedules: Schedules, now: number): void {
+    if (this.#inFlight !== undefined) this.#clearInFlight(false);
+    if (this.#isReviewing && !schedules.hasPlanned) this.#reviewCursor = undefined;
+    this.#nextCheckAt = schedules.hasUnplanned || this.#isReviewing ? now + RETRY_MS : Number.POSITIVE_INFINITY;
+    const shard = this.#shard;
+    const { wall } = shard;
+    if (wall === 0 || this.#nextCheckAt === Number.POSITIVE_INFINITY) return;
+    // Overdue runs have priority. The entry that produces the last of them wakes the planner again.
+    if (schedules.wallDeadline() <= shard.machine.timeline.wallAt(shard.machine.time)) {
+      this.#nextCheckAt = Number.POSITIVE_INFINITY;
+      return;
+    }
+    const review = this.#reviewCursor;
+    const batch = new PlanBatch(shard, this.#usesWallClock ? WALL_PLANS_MAX : PLANS_MAX);
+    this.#lastPassWasReview = this.#isReviewing && !this.#lastPassWasReview;
+    if (this.#lastPassWasReview) this.#reviewPlans(schedules, wall, batch);
+    else this.#planUnplanned(schedules, wall, batch);
+    if (batch.plans.length === 0) {
+      if (this.#isReviewing || (this.#usesWallClock && schedules.hasUnplanned)) this.#nextCheckAt = now + 1;
+      else if (!schedules.hasUnplanned) this.#nextCheckAt = Number.POSITIVE_INFINITY;
+      return;
+    }
+    this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansTruncated, review };
+    this.#nextCheckAt = now + REPROPOSE_MS;
+    if (this.#usesWallClock) shard.propose(toProposal(encodeWallPlanEntry(batch.plans), RULES_V4), null);
+    else {
+      const plans = batch.plans.map(([queue, name, made, , next]) => [queue, name, made, next] as const);
+      shard.propose(toProposal(encodePlanEntry(wall, plans), PLAN_ENTRY_VERSION), null);
+    }
+  }
+
+  #planUnplanned(schedules: Schedules, wall: number, batch: PlanBatch): void {
+    const planned = new Set<number>();
+    for (const [made, { queue, name, next }] of [...this.#frequent]) {
+      const schedule = schedules.findUnplanned(queue, name);
+      if (schedule?.made === made) {
+        planned.add(made);
+        this.#planSchedule(schedule, wall, batch);
+      } else if (Math.abs(wall - next) > 2 * FREQUENT_PERIOD_MS) this.#frequent.delete(made);
+    }
+    for (const schedule of roundRobin(schedules, this.#lastVisited)) {
+      this.#lastVisited = schedule;
+      if (planned.has(schedule.made)) continue;
+      this.#planSchedule(schedule, wall, batch);
+      if (batch.isClosed) return;
+    }
+  }
+
+  #planSchedule(schedule: UnplannedSchedule, wall: number, batch: PlanBatch): void {
+    const { queue, name, made, last } = schedule;
+    const usesWallClock = this.#usesWallClock;
+    // A legacy `planSchedule` entry cannot express an overdue run, and would end a blocked schedule permanently.
+    const run = planRun(usesWallClock || last > wall ? schedule : { ...schedule, last: 0 }, wall);
+    if (usesWallClock || !run.isBlocked) batch.add(schedule, run);
+    this.#reportProblem(schedule, run.problem);
+    this.#frequent.delete(made);
+    const { next } = run;
+    if (
+      usesWallClock &&
+      next !== 0 &&
+      next - (last || wall) <= FREQUENT_PERIOD_MS &&
+      this.#frequent.size < FREQUENT_MAX
+    )
+      this.#frequent.set(made, { queue, name, next });
+  }
+
+  #reviewPlans(schedules: Schedules, wall: number, batch: PlanBatch): void {
+    let isFirst = true;
+    for (const [key, state] of schedules.planned(this.#reviewCursor)) {
+      this.#reviewCursor = key;
+      if (!isFirst && batch.isClosed) return;
+      isFirst = false;
+      const run = reviewRun(state, wall);
+      if (run !== undefined) batch.add(state, run);
+      this.#reportProblem(state, (run ?? state).problem);
+    }
+    this.#reviewCursor = undefined;
+  }
+
+  #reportProblem({ queue, name, made }: UnplannedSchedule, problem: string): void {
+    if (problem === '' || this.#loggedProblems.has(made) || this.#loggedProblems.size >= LOGGED_PROBLEMS_MAX) return;
+    this.#loggedProblems.add(made);
+    this.#logProblem({ group: this.#shard.raft.id, queue, schedule: name, problem });
+  }
+}
+
+/** Yields unplanned schedules from after `previous`, wrapping around, so that frequent ones cannot starve others. */
+function* roundRobin(
+  schedules: Schedules,
+  previous: UnplannedSchedule | undefined,
+): IterableIterator<UnplannedSchedule> {
+  if (previous !== undefined)
+    for (const schedule of schedules.unplanned([previous.queue, previous.name]))
+      if (compareNames(schedule, previous) > 0) yield schedule;
+  for (const schedule of schedules.unplanned()) {
+    if (previous !== undefined && compareNames(schedule, previous) > 0) return;
+    yield schedule;
+  }
+}
+
+/** Compares schedules by queue and then by name, which is the order of `Schedules.unplanned`. */
+function compareNames(a: UnplannedSchedule, b: UnplannedSchedule): number {
+  return compareStrings(a.queue, b.queue) || compareStrings(a.name, b.name);
+}

@@ -1,0 +1,99 @@
+/**
+ * Cancels the waits and releases the holds of users who have lost a permission. Users are stored in the coordination
+ * group `c`, so each Raft group's leader copies the remaining permissions into its own log, where every replica applies
+ * them at the same index.
+ *
+ * A leader proposes that entry as soon as its node applies the change: after every command that the old permissions
+ * allowed, and before every later command. The entry can be lost with its leader. A new leader therefore proposes
+ * nothing until it has applied its log and checked all claims against the current permissions.
+ */
+import { getOrInsert } from '../../protocol/util/maps.js';
+import { encodeRevokeEntries, type Revocation } from '../engine/log-entries.js';
+import { RULES_V4 } from '../engine/rules.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
+import type { SessionsProvider } from '../services/sessions/sessions.js';
+import type { UserService } from '../services/users/users.js';
+
+/** Interval at which a new leader checks whether it has caught up enough to verify claims against permissions. */
+const CATCH_UP_POLL_MS = 10;
+/** Retry delay while a member runs release 0.2.0, which cannot apply revocations, or while group `c` is stopped. */
+const POSTPONED_RETRY_MS = 500;
+
+export interface RevokerHost extends SessionsProvider {
+  readonly coordination: Replica;
+  readonly users: UserService;
+  /** True if clients must log in. A restarted node cannot infer this from its users, which may not be applied yet. */
+  readonly requiresLogin: boolean;
+}
+
+export class PermissionRevoker {
+  readonly #replica: Replica;
+  readonly #host: RevokerHost;
+  /** The Raft term in which this leader checked all claims against the current permissions, or 0. */
+  #verifiedTerm = 0;
+  #retryAt = Number.POSITIVE_INFINITY;
+
+  constructor(replica: Replica, host: RevokerHost) {
+    this.#replica = replica;
+    this.#host = host;
+  }
+
+  /** Called when this node has applied an entry of the coordination group that revokes permissions. */
+  revoke(revocations: readonly Revocation[]): void {
+    const replica = this.#replica;
+    // A restarted node replays old revocations, and those permissions may have been granted again since.
+    const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
+    if (!isCurrent || !replica.raft.isLeader || replica.findOutdated(RULES_V4) !== '') this.reset();
+    else for (const entry of encodeRevokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
+  }
+
+  /** Forces a full check of all claims, because user changes may have been missed, for example through a snapshot. */
+  reset(): void {
+    this.#verifiedTerm = 0;
+  }
+
+  /** Must be called before the replica proposes its batch. */
+  onIterationEnd(now: number): void {
+    const replica = this.#replica;
+    const { raft } = replica;
+    replica.holdsProposals = false;
+    this.#retryAt = Number.POSITIVE_INFINITY;
+    if (!raft.isLeader || raft.term === this.#verifiedTerm) return;
+    const { coordination, requiresLogin, users } = this.#host;
+    if (!requiresLogin && users.size === 0) return;
+    if (coordination.stopped !== null || replica.findOutdated(RULES_V4) !== '')
+      this.#retryAt = now + POSTPONED_RETRY_MS;
+    else if (
+      coordination.suspended ||
+      !coordination.hasCaughtUp ||
+      !raft.isEstablishedLeader ||
+      replica.readableIndex < raft.log.last
+    ) {
+      replica.holdsProposals = true;
+      this.#retryAt = now + CATCH_UP_POLL_MS;
+    } else {
+      this.#verifyClaims();
+      this.#verifiedTerm = raft.term;
+    }
+  }
+
+  deadline(): number {
+    return this.#retryAt;
+  }
+
+  #verifyClaims(): void {
+    const { coordination, sessions, users } = this.#host;
+    const { machine } = this.#replica;
+    const byUser = new Map<string, number[]>();
+    const ended: number[] = [];
+    for (const id of machine.sessions()) {
+      const user = sessions.userOf(id);
+      if (user !== '') getOrInsert(byUser, user, () => []).push(id);
+      else if (id <= coordination.readableIndex && !sessions.isOpen(id)) ended.push(id);
+    }
+    const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));
+    // A removed user's sessions may already have ended, in which case their user is no longer known.
+    const violated = machine.filterEffective([...current, { rights: [], sessions: ended }]);
+    this.#replica.proposeFirst(encodeRevokeEntries(violated).map((entry) => toProposal(entry, RULES_V4)));
+  }
+}

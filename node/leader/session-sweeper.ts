@@ -1,0 +1,57 @@
+/**
+ * Removes the state of ended sessions from shards. A shard's leader looks for lanes (per-session sequence numbers)
+ * whose session has ended according to this node's replica of the coordination group, and proposes a sweep entry.
+ */
+
+import { ENTRY_SESSIONS_MAX, encodeSweepEntry } from '../engine/log-entries.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
+import type { SessionsProvider } from '../services/sessions/sessions.js';
+
+/** Delay before a proposed sweep is checked, because a leadership transfer can drop the proposal. */
+const RECHECK_MS = 2000;
+
+export class SessionSweeper {
+  readonly #shard: Replica;
+  readonly #coordination: Replica;
+  readonly #directory: SessionsProvider;
+  #nextCheckAt = Number.NEGATIVE_INFINITY;
+  /** The last index that earlier leaders may have committed. Until it is applied, this replica may lack some lanes. */
+  #inheritedCommit = Number.POSITIVE_INFINITY;
+
+  constructor(shard: Replica, coordination: Replica, directory: SessionsProvider) {
+    this.#shard = shard;
+    this.#coordination = coordination;
+    this.#directory = directory;
+  }
+
+  /** Called when sessions have ended in the coordination group, or when this shard has applied a sweep entry. */
+  requestCheck(): void {
+    this.#nextCheckAt = Number.NEGATIVE_INFINITY;
+  }
+
+  onIterationEnd(now: number): void {
+    const { raft, applied } = this.#shard;
+    if (!raft.isEstablishedLeader) {
+      this.requestCheck();
+      this.#inheritedCommit = Number.POSITIVE_INFINITY;
+      return;
+    }
+    this.#inheritedCommit = Math.min(this.#inheritedCommit, raft.commit);
+    if (applied >= this.#inheritedCommit && now >= this.#nextCheckAt) this.#proposeSweep(now);
+  }
+
+  deadline(): number {
+    return this.#nextCheckAt === Number.NEGATIVE_INFINITY ? Number.POSITIVE_INFINITY : this.#nextCheckAt;
+  }
+
+  #proposeSweep(now: number): void {
+    const { readableIndex } = this.#coordination;
+    const ended: number[] = [];
+    for (const id of this.#shard.machine.sessions()) {
+      if (id <= readableIndex && !this.#directory.sessions.isOpen(id)) ended.push(id);
+      if (ended.length === ENTRY_SESSIONS_MAX) break;
+    }
+    this.#nextCheckAt = ended.length === 0 ? Number.POSITIVE_INFINITY : now + RECHECK_MS;
+    if (ended.length > 0) this.#shard.propose(toProposal(encodeSweepEntry(readableIndex, ended)), null);
+  }
+}

@@ -1,0 +1,89 @@
+/** Serves read-only metrics and health checks over HTTP, on a separate port because scrapers have no certificates. */
+import { createServer, type Server, type ServerResponse } from 'node:http';
+import { parseAddress } from '../../protocol/platform/address.js';
+import type { MetricSeries } from './metrics.js';
+import { CONTENT_TYPE, formatPrometheus } from './prometheus-format.js';
+
+/** HTTP connections are limited because they use the same file descriptors as client connections. */
+const CONNECTIONS_MAX = 32;
+const REQUEST_TIMEOUT_MS = 5000;
+/** The node yields to the event loop after formatting metrics for this long. */
+const SLICE_MS = 1;
+
+export interface MonitoredNode {
+  readonly metrics: { readonly series: readonly MetricSeries[] };
+  /** Returns the reason why the node is not ready, or null if it is ready. */
+  notReadyReason(): string | null;
+  reportException(action: string, error: unknown): void;
+}
+
+/** `getNode` returns null while the node is starting or stopping. If the port is in use, the server emits `error`. */
+export function serveHttp(address: string, getNode: () => MonitoredNode | null): Server {
+  const limits = {
+    requestTimeout: REQUEST_TIMEOUT_MS,
+    headersTimeout: REQUEST_TIMEOUT_MS,
+    connectionsCheckingInterval: 1000,
+  };
+  const server = createServer(limits, ({ method = '', url = '' }, response) => {
+    const node = getNode();
+    if (method === 'GET' || method === 'HEAD') respondSafely(node, response, () => handleRequest(url, node, response));
+    else
+      sendText(
+        response.setHeader('allow', 'GET, HEAD').setHeader('connection', 'close'),
+        405,
+        'method not allowed: use GET or HEAD',
+      );
+  });
+  server.maxConnections = CONNECTIONS_MAX;
+  return server.listen({ ...parseAddress(address), exclusive: true });
+}
+
+function handleRequest(url: string, node: MonitoredNode | null, response: ServerResponse): void {
+  const path = url.split('?', 1)[0];
+  const notReadyReason = node === null ? 'the node is starting or stopping' : node.notReadyReason();
+  // Responding at all proves that the node's event loop is not blocked.
+  if (path === '/healthz') sendText(response, 200, 'ok');
+  else if (path === '/readyz')
+    sendText(
+      response,
+      notReadyReason === null ? 200 : 503,
+      notReadyReason === null ? 'ok' : `not ready: ${notReadyReason}`,
+    );
+  else if (path !== '/metrics') sendText(response, 404, 'not found: use /metrics, /healthz or /readyz');
+  else if (node === null) sendText(response, 503, `no metrics: ${notReadyReason}`);
+  else streamMetrics(node, response.setHeader('content-type', CONTENT_TYPE), formatPrometheus(node.metrics.series));
+}
+
+/** An exception fails only this request. A started response is aborted, so that it cannot be mistaken for complete. */
+function respondSafely(node: MonitoredNode | null, response: ServerResponse, respond: () => void): void {
+  try {
+    respond();
+  } catch (error) {
+    node?.reportException('an HTTP request', error);
+    if (response.headersSent) response.destroy();
+    else sendText(response, 500, "INTERNAL: a bug in Concord failed this request; see the node's log");
+  }
+}
+
+function sendText(response: ServerResponse, status: number, text: string): void {
+  response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8', 'cache-control': 'no-store' });
+  response.end(`${text}\n`);
+}
+
+/** Streams the metrics in time slices, so that formatting thousands of values does not delay clients. */
+function streamMetrics(node: MonitoredNode, response: ServerResponse, parts: Iterator<string>): void {
+  const sliceEnd = performance.now() + SLICE_MS;
+  let text = '';
+  do {
+    const { done, value } = parts.next();
+    if (done) {
+      response.end(text);
+      return;
+    }
+    text += value;
+  } while (performance.now() < sliceEnd);
+  response.write(text);
+  setImmediate(() => {
+    if (!response.destroyed) respondSafely(node, response, () => streamMetrics(node, response, parts));
+  });
+}

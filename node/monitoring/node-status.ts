@@ -1,0 +1,246 @@
+/** Builds the node state that the TUI and `status` display, and the rows of the `sessions` command. */
+
+import type {
+  GroupState,
+  LockState,
+  MemberState,
+  NodeState,
+  QueueState,
+  SlowState,
+} from '../../protocol/schema/node-state.js';
+import { lockModeName } from '../../protocol/schema/services/locks.js';
+import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
+import type { NodeCache } from '../cache/node-cache.js';
+import type { StateStorage } from '../checkpoints/state-storage.js';
+import type { NodeOptions } from '../config/node-options.js';
+import type { Environment } from '../environment/environment.js';
+import type { Groups } from '../groups/groups.js';
+import type { IntegrityManager } from '../integrity/integrity-manager.js';
+import { clusterName } from '../network/bootstrap.js';
+import type { Network } from '../network/network.js';
+import type { Replica } from '../replicas/replica.js';
+import type { Redirects } from '../requests/redirects.js';
+import type { SessionAddresses } from '../requests/session-addresses.js';
+import { QueueService } from '../services/queues/queues.js';
+import type { SessionService } from '../services/sessions/sessions.js';
+import type { GroupMachine } from '../state-machine/group-machine.js';
+import type { WriteAheadLog } from '../storage/write-ahead-log.js';
+
+/** The node's status lists at most this many queues, and names at most `LISTED_WORKERS_MAX` workers for each. */
+const LISTED_QUEUES_MAX = 8;
+const LISTED_WORKERS_MAX = 3;
+
+/** The node's status reports its certificate if the certificate expires within this time. */
+const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
+
+export interface StatusSources {
+  readonly env: Environment;
+  readonly options: NodeOptions;
+  readonly groups: Groups;
+  readonly network: Network;
+  readonly redirects: Redirects;
+  readonly log: WriteAheadLog;
+  readonly stateStorage: StateStorage;
+  readonly integrity: IntegrityManager;
+  readonly cache: NodeCache;
+  readonly startedAt: number;
+  now(): number;
+}
+
+/** One session in the output of the `sessions` command. */
+export interface SessionRow {
+  readonly id: number;
+  readonly client: string;
+  /** Null if the session was opened without a login. */
+  readonly user: string | null;
+  /** The client's `host:port`. Null after a leader change, until the session's next keepalive. */
+  readonly address: string | null;
+  /** The node that tracks the session's TTL. */
+  readonly node: string;
+  readonly ttl: number;
+  /** Cluster time since the session was opened, in ms. */
+  readonly age: number;
+  /** The number of lock holds of the session. A lock that several of its owners share counts once per owner. */
+  readonly locks: number;
+  /** The session's commands that are waiting or have an unconfirmed outcome, excluding its poll for lock events. */
+  readonly inflight: number;
+  /** Cluster time since the session's last keepalive, in ms. Null while this node does not track the TTL. */
+  readonly silence: number | null;
+}
+
+export function buildNodeState(sources: StatusSources): NodeState {
+  const { env, options, groups, network, log, stateStorage, cache } = sources;
+  const members = sources.redirects.members();
+  const now = sources.now();
+  const expiresAt = env.certificate?.expires_at ?? Number.POSITIVE_INFINITY;
+  const states: Record<string, GroupState> = {};
+  const ledMachines: GroupMachine[] = [];
+  let leads = 0;
+  for (const replica of groups.replicas()) {
+    if (!groups.isMemberOf(replica)) continue;
+    const { group, role, term, leader, commit, first, last, configuration, aim, repairing } = replica.raft.view();
+    if (role === 'leader') leads++;
+    if (role === 'leader' && !replica.suspended) ledMachines.push(replica.machine);
+    states[group] = {
+      role,
+      term,
+      leader,
+      commit,
+      applied: replica.applied,
+      first,
+      last,
+      checkpoint: stateStorage.checkpoints.indexOf(group),
+      repairing,
+      installing: stateStorage.isInstalling(group),
+      installed: stateStorage.lastInstalledSnapshot(group),
+      sending: stateStorage.snapshotSender.recipients(group),
+      match: replica.raft.matchIndexes(),
+      since_ms: Math.round(groups.roleDuration_ms(group)),
+      voters: configuration.voters,
+      learners: configuration.learners,
+      aim: aim?.voters ?? null,
+      ...sources.integrity.statusOf(replica),
+    };
+  }
+  const leadsCoordination = groups.coordination.raft.isLeader;
+  const isResponsive = (id: string) =>
+    (groups.coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
+  return {
+    node: options.id,
+    cluster: clusterName(network.members.identity.cluster),
+    address: network.address,
+    pid: options.pid,
+    version: options.version,
+    started_ms: Math.round(now - sources.startedAt),
+    leads,
+    members: members.map(([id, address]) => ({
+      id,
+      address,
+      connected: id === options.id || network.peers.isUp(id),
+      leaving: groups.clusterMap.member(id)?.state === 'leaving',
+      ...linkFailureField(network, id),
+      ...(groups.clusterMap.zoneOf(id) !== '' && { zone: groups.clusterMap.zoneOf(id) }),
+    })),
+    responsive: leadsCoordination ? members.map(([id]) => id).filter(isResponsive) : [],
+    shards: network.members.identity.shards,
+    ...(groups.clusterMap.info && { replicas: groups.clusterMap.replicas }),
+    groups: states,
+    sessions: groups.sessions.size,
+    clients: network.clients.applicationCount,
+    space: log.spaceStatus(),
+    bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
+    repair: stateStorage.repair,
+    cache: cache.state,
+    queues: busiestQueues(ledMachines, groups.sessions),
+    locks: leadsCoordination ? recentLocks(groups) : [],
+    files: leadsCoordination ? groups.files.recentFiles() : [],
+    served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
+    clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
+    certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
+    slowest: slowestCommands(groups),
+    ...(options.faults && { faults: options.faults.activeFaults() }),
+  };
+}
+
+function linkFailureField({ peers }: Network, id: string): Pick<MemberState, 'unreachable'> {
+  const linkFailure = peers.failureOf(id);
+  return linkFailure === undefined ? {} : { unreachable: linkFailure };
+}
+
+function slowestCommands(groups: Groups): SlowState[] {
+  return groups.slowCommands().map(({ session, since_ms, ms, waits, ...rest }) => ({
+    ...rest,
+    client: groups.sessions.find(session)?.client ?? '',
+    ms: roundToTenth(ms),
+    since_ms: Math.round(since_ms),
+    waits: waits.map((wait) => ({ ...wait, ms: roundToTenth(wait.ms) })),
+  }));
+}
+
+function roundToTenth(ms: number): number {
+  return Math.round(ms * 10) / 10;
+}
+
+/** Returns the most recently active queues of the shards that this node leads, largest first. */
+function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: SessionService): QueueState[] {
+  const views = ledMachines.flatMap((machine) => machine.service(QueueService)?.recentQueues() ?? []);
+  const messageCount = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
+  return views
+    .sort((a, b) => messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1))
+    .slice(0, LISTED_QUEUES_MAX)
+    .map(({ sessions, ...view }) => ({
+      ...view,
+      left: view.came - messageCount({ ...view, sessions }),
+      workers: sessions.length,
+      clients: sessions.slice(0, LISTED_WORKERS_MAX).map((id) => allSessions.find(id)?.client ?? ''),
+    }));
+}
+
+function recentLocks(groups: Groups): LockState[] {
+  const { time } = groups.coordination;
+  const withClientNames = (sessions: readonly number[]) =>
+    sessions.map((session) => ({ session, client: groups.sessions.find(session)?.client ?? '' }));
+  return groups.locks.recentLocks().map(({ mode, since, holders, queue, ...lock }) => ({
+    ...lock,
+    mode: lockModeName(mode) ?? null,
+    since_ms: since === 0 ? 0 : Math.max(0, time - since),
+    holders: withClientNames(holders),
+    queue: withClientNames(queue),
+  }));
+}
+
+/** Returns one page of the sessions whose ID is greater than `after`, in ID order. */
+export function listSessions(groups: Groups, node: string, after = 0, addresses?: SessionAddresses): SessionRow[] {
+  const rows: SessionRow[] = [];
+  const now = groups.coordination.time;
+  for (const { id, client, ttl_ms, openedAt } of groups.sessions.all(after + 1)) {
+    if (rows.length === SESSION_SERVICE.limits.session_rows_max.value) break;
+    const silence = groups.sessionWatch.idleTimeOf(id);
+    const age = Math.max(0, now - openedAt);
+    const listening = groups.locks.isListening(id) ? 1 : 0;
+    const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pendingCount(id), -listening);
+    const locks = groups.locks.holdCountOf(id);
+    const origin = { user: groups.sessions.userOf(id) || null, address: addresses?.addressOf(id) ?? null };
+    rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null });
+  }
+  return rows;
+}
+
+export interface ReplicaProgress {
+  readonly group: string;
+  readonly applied: number;
+  /** The highest commit index that the replica has received since the node started, or 0 if none. */
+  readonly leaderCommit: number;
+  /** True while the replica is loading its own checkpoint or installing a snapshot. */
+  readonly isInstalling: boolean;
+}
+
+/** Describes what the node must still catch up on, or returns null if it has caught up. */
+export function describeLag(isRepairing: boolean, replicas: readonly ReplicaProgress[]): string | null {
+  if (isRepairing) return 'the node is rebuilding corrupt data from its peers';
+  const lagging = replicas.filter(
+    ({ applied, leaderCommit, isInstalling }) => isInstalling || leaderCommit === 0 || applied < leaderCommit,
+  );
+  const [first, ...others] = lagging.map(({ group }) => group);
+  if (first === undefined) return null;
+  return `the node is catching up in Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
+}
+
+export function catchUpStatus({ options, groups, stateStorage }: StatusSources): string | null {
+  // A replica that was removed while its node was down never learns of that if the log has been compacted since.
+  const hasLeft = ({ raft }: Replica) => {
+    const placement = groups.clusterMap.placement(raft.id);
+    return placement?.settled === true && !placement.replicas.includes(options.id);
+  };
+  // Ignore stopped replicas, because a node that is not ready gets no clients, even if its other Raft groups work.
+  const replicas = [...groups.replicas()].filter(
+    (replica) => groups.isMemberOf(replica) && !hasLeft(replica) && replica.stopped === null,
+  );
+  const progress = replicas.map(({ raft: { id, knownCommit }, applied, suspended }) => ({
+    group: id,
+    applied,
+    leaderCommit: knownCommit,
+    isInstalling: stateStorage.isInstalling(id) || suspended,
+  }));
+  return describeLag(stateStorage.repair !== null, progress);
+}

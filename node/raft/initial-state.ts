@@ -1,0 +1,138 @@
+/** The options of a Raft replica, and the initial state that is built from them. */
+
+import type { EntryBatch } from './entry-batch.js';
+import { IndexTimeline } from './index-timeline.js';
+import { isQuorum } from './quorum.js';
+import { INITIAL_LOG_START, RaftLog } from './raft-log.js';
+import { newRepair } from './repair.js';
+import type { RaftCheckpoint } from './snapshots.js';
+import {
+  becomeFollower,
+  configurationOf,
+  type IndexedConfiguration,
+  type RaftState,
+  type RandomSource,
+} from './state.js';
+import {
+  type Configuration,
+  type GroupId,
+  type HardState,
+  invariant,
+  type NodeId,
+  type RaftSettings,
+} from './types.js';
+
+export interface RaftGroupOptions {
+  readonly group: GroupId;
+  readonly self: NodeId;
+  /** The configuration before the first log entry. Ignored if there is a checkpoint. */
+  readonly configuration: Configuration;
+  readonly settings: RaftSettings;
+  readonly random: RandomSource;
+  readonly hardState: HardState;
+  readonly batches: readonly EntryBatch[];
+  /** The configurations in `batches`, in log order. */
+  readonly configurations: readonly IndexedConfiguration[];
+  /** The newest flushed checkpoint. `batches` must contain its entry or begin right after it. */
+  readonly checkpoint?: RaftCheckpoint | null;
+  /** The member that gets a head start in the group's first election. Default: none. */
+  readonly firstCandidate?: NodeId;
+  /** The Raft group's position among all groups, which must be the same on every node. Default: 0. */
+  readonly groupNumber?: number;
+  /** True if some or all of the replica's data on disk was lost. */
+  readonly repairing?: boolean;
+  /** Returns the bytes of entries that all groups have in flight to a peer. Default: always 0. */
+  readonly bytesInFlightTo?: (to: NodeId) => number;
+  /** Called when the replica has had an event, so its outbox must be checked. */
+  readonly onDirty?: () => void;
+  readonly now: number;
+}
+
+/** Memory for reloaded entry batches, in maximum-size appends. Several followers may need the same batches. */
+const RELOADED_APPENDS_MAX = 8;
+
+export function createRaftState(options: RaftGroupOptions): RaftState {
+  const { group, self, settings, random, hardState, checkpoint = null, repairing = false, now } = options;
+  const { bytesInFlightTo = () => 0, firstCandidate = '', groupNumber = 0 } = options;
+  const log = new RaftLog(
+    options.batches,
+    settings.log_cache_bytes_max,
+    RELOADED_APPENDS_MAX * settings.append_bytes_max,
+    checkpoint ?? INITIAL_LOG_START,
+  );
+  // If the disk was corrupt, the newest hard state may be lost, so the log can have a later term.
+  const term = repairing ? Math.max(hardState.term, log.lastTerm) : hardState.term;
+  invariant(
+    log.lastTerm <= term,
+    `the log on disk has entries of term ${log.lastTerm}, but the stored hard state has the earlier term ${term}`,
+  );
+  const startIndex = checkpoint?.index ?? 0;
+  const s: RaftState = {
+    group,
+    self,
+    settings,
+    random,
+    firstCandidate,
+    groupNumber,
+    bytesInFlightTo,
+    log,
+    term,
+    vote: hardState.vote,
+    commit: startIndex,
+    applied: startIndex,
+    checkpointIndex: startIndex,
+    role: 'follower',
+    leader: '',
+    appendTimes: new IndexTimeline(),
+    durableTimes: new IndexTimeline(),
+    commitTimes: new IndexTimeline(),
+    configurations: [
+      { index: startIndex, configuration: checkpoint?.configuration ?? options.configuration },
+      ...options.configurations.filter(({ index }) => index > startIndex),
+    ],
+    now,
+    time: Math.max(log.lastTime, checkpoint?.time ?? 0),
+    timeTerm: log.lastTerm,
+    timeUpdatedAt: now,
+    electionAt: 0,
+    leaderContactAt: Number.NEGATIVE_INFINITY,
+    verified: 0,
+    knownCommit: 0,
+    ackOwed: false,
+    forwardedReads: new Map(),
+    votes: new Map(),
+    electionAttempts: 0,
+    isTransferTarget: false,
+    connectedPeers: new Set(),
+    preVoteRefusedAt: new Map(),
+    cutOffAt: new Map(),
+    progress: new Map(),
+    termStart: 0,
+    transfer: null,
+    membership: null,
+    uncommittedBytes: 0,
+    proposedAt: Number.NEGATIVE_INFINITY,
+    proposalStreak: 0,
+    quorumCheckAt: 0,
+    reads: [],
+    isHardStateDirty: false,
+    hardStateSequence: 0,
+    durableTerm: hardState.term,
+    // The log on disk may have conflicted with the checkpoint, so write a new start record before any entry.
+    unsavedStart:
+      checkpoint !== null && options.batches.length === 0 ? { index: checkpoint.index, term: checkpoint.term } : null,
+    unsaved: [],
+    writeSequence: 0,
+    durableSequence: 0,
+    pendingWrites: [],
+    lastWrite_ms: 0,
+    heldMessages: new Map(),
+    loadingBatches: new Set(),
+    repair: repairing ? newRepair() : null,
+    out: { messages: [], reads: [], loads: [], snapshots: [], repaired: false, changed: true, stepDownReason: '' },
+  };
+  becomeFollower(s, s.term, '', '');
+  // A sole voter campaigns immediately instead of waiting for the election timeout.
+  if (isQuorum(configurationOf(s), (id) => id === self)) s.electionAt = now;
+  return s;
+}

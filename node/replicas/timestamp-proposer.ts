@@ -1,0 +1,102 @@
+/**
+ * Decides when a leader must log the wall-clock time in its Raft group: before its first batch, and before any later
+ * batch whose timestamps would otherwise be wrong. The time comes from a majority of the members' clocks. If they no
+ * longer agree, it advances with the leader's monotonic clock. This module performs no I/O.
+ */
+import { encodeTimestampEntry } from '../engine/log-entries.js';
+import { RULES_V4 } from '../engine/rules.js';
+
+/** The leader logs a new timestamp once the time derived from the last one is wrong by this much. */
+const ERROR_MS_MAX = 100;
+/**
+ * A larger jump against the leader's monotonic clock means that the clocks were set. Following a forward jump would
+ * make deadlines fire early, so its limit is just above the sampling error. A backward jump only delays them.
+ */
+const JUMP_FORWARD_MS = 850;
+const JUMP_BACK_MS = 60_000;
+/** If the clock uncertainty shrinks by more than this, the leader logs a timestamp without waiting for a batch. */
+const SPREAD_DECREASE_MS = 1000;
+
+/** A wall-clock time and the cluster time at the same instant, both in ms. */
+export interface ClockReading {
+  readonly wall: number;
+  /** How much later than `wall` the true time can be, in ms. */
+  readonly spread: number;
+  readonly time: number;
+}
+
+export class TimestampProposer {
+  /** The Raft term for which this object's state is valid. */
+  #term = 0;
+  /** The majority's last known wall-clock time minus the monotonic time. Undefined if it was never known. */
+  #wallOffset: number | undefined;
+  /** The uncertainty of `#wallOffset`, in ms. */
+  #spread = 0;
+  #lastProposed: ClockReading | undefined;
+  /** True if the next timestamp entry must flag a clock jump, so that time continues from the previous timestamp. */
+  hasJumped = false;
+
+  isFirstInTerm(term: number): boolean {
+    return this.#lastProposed === undefined || term !== this.#term;
+  }
+
+  /**
+   * Returns the current timestamp for the leader of `term`, with `wall` 0 if the time is unknown. `clocks` is the
+   * majority's reading (`wall` is 0 if no majority agrees), and `now` is the monotonic time.
+   */
+  sample(term: number, clocks: ClockReading, now: number): ClockReading {
+    if (term !== this.#term) {
+      this.#term = term;
+      this.#wallOffset = undefined;
+      this.#lastProposed = undefined;
+      this.hasJumped = false;
+    }
+    const { wall, spread, time } = clocks;
+    if (wall === 0) {
+      if (this.#wallOffset === undefined) return { wall, spread: 0, time };
+      return { wall: Math.floor(now + this.#wallOffset), spread: this.#spread, time };
+    }
+    const offset = wall - now;
+    const jump = offset - (this.#wallOffset ?? offset);
+    // A change within the uncertainty is not a jump: another clock has become known and has outvoted the wrong one.
+    if (jump - this.#spread > JUMP_FORWARD_MS || -jump - spread > JUMP_BACK_MS) this.hasJumped = true;
+    this.#wallOffset = offset;
+    this.#spread = spread;
+    return clocks;
+  }
+
+  /**
+   * Returns true if a timestamp must be logged even without a waiting batch. While `loggedSpread`, the uncertainty in
+   * the last timestamp entry, is too wide, time can run slow and a cluster outage is not counted in full.
+   */
+  isUrgent(loggedSpread: number): boolean {
+    return this.hasJumped || (this.#wallOffset !== undefined && loggedSpread - this.#spread > SPREAD_DECREASE_MS);
+  }
+
+  /** Returns true if a batch proposed now would get wrong timestamps without a timestamp entry before it. */
+  isEntryNeeded({ wall, spread, time }: ClockReading): boolean {
+    const last = this.#lastProposed;
+    if (last === undefined || this.hasJumped) return true;
+    if (last.wall === 0 || wall === 0) return last.wall !== wall;
+    return (
+      Math.abs(wall - last.wall - (time - last.time)) >= ERROR_MS_MAX || Math.abs(spread - last.spread) >= ERROR_MS_MAX
+    );
+  }
+
+  /** Encodes a timestamp entry. Versions before 4 cannot express uncertainty, so they log such a time as unknown. */
+  encodeEntry({ wall, spread }: ClockReading, version: number): Buffer {
+    return spread > 0 && version < RULES_V4
+      ? encodeTimestampEntry(0, this.hasJumped)
+      : encodeTimestampEntry(wall, this.hasJumped, spread);
+  }
+
+  onProposed(reading: ClockReading): void {
+    this.#lastProposed = reading;
+    this.hasJumped = false;
+  }
+
+  /** Called if an outdated member prevented a batch's timestamp entry. The batch's deadlines must not fire early. */
+  onEntryOmitted(): void {
+    this.hasJumped = true;
+  }
+}

@@ -1,0 +1,175 @@
+/** Checks the permissions for each client request, and dispatches it to the component that handles it. */
+
+import { ConcordError } from '../../protocol/errors.js';
+import { LIMITS } from '../../protocol/limits.js';
+import type { Connection } from '../../protocol/wire/connection.js';
+import type { Message } from '../../protocol/wire/messages.js';
+import type { NodeCache } from '../cache/node-cache.js';
+import type { RenewalGate } from '../cache/renewal-gate.js';
+import type { NodeFiles } from '../files/node-files.js';
+import type { Groups } from '../groups/groups.js';
+import { type Login, type RequestDescription, sendFailure } from '../network/client.js';
+import type { ClientConnection } from '../network/clients.js';
+import { accessStateOf, checkLogin, checkPermissions } from './access.js';
+import type { AdminHandler } from './admin.js';
+import type { AuditLog } from './audit.js';
+import type { CommandHandler } from './commands.js';
+import type { ReadHandler } from './reads.js';
+import { isMonitoring, requiredAccessOf } from './required-permissions.js';
+import { scopeListing } from './scoped-listing.js';
+import type { SessionAddresses } from './session-addresses.js';
+
+export interface RequestHandlers {
+  readonly groups: Groups;
+  readonly commands: CommandHandler;
+  readonly reads: ReadHandler;
+  readonly admin: AdminHandler;
+  readonly audit: AuditLog;
+  readonly sessionAddresses: SessionAddresses;
+  /** Pushes this node's status to subscribed clients. */
+  readonly status: { subscribe(connection: Connection, interval_ms: number): void };
+  readonly cache: NodeCache;
+  readonly renewalGate: RenewalGate;
+  readonly files: NodeFiles;
+  /** Reports an exception, and returns the error for the request that caused it. */
+  reportException(what: string, error: unknown): ConcordError;
+  /** Returns an error if this node cannot serve requests for any Raft group now, and otherwise null. */
+  checkReady(): ConcordError | null;
+  /** Returns an error if clients should send file requests to another node, and otherwise null. */
+  checkFilesReady(): ConcordError | null;
+}
+
+/** Checks a request against the user's login and permissions, as far as this node has applied them. */
+function authorize(groups: Groups, login: Login, message: Message, access: RequestDescription): ConcordError | null {
+  // A restarted node begins with the users of its checkpoint, whose permissions may have been revoked since. They allow
+  // only monitoring, which operators need most while group `c` has no leader. A stopped replica cannot catch up, and
+  // must accept `skip`.
+  const { suspended, hasCaughtUp, stopped } = groups.coordination;
+  if (suspended || (!hasCaughtUp && stopped === null && !isMonitoring(message)))
+    return new ConcordError('NO_LEADER', 'this node has not loaded the users and their permissions yet');
+  const state = accessStateOf(groups);
+  return checkLogin(state, login) ?? checkPermissions(state, login.user, access);
+}
+
+/** Returns the bytes that a large request keeps in memory until its response, or 0 for a small request. */
+function chargedBytesOf(message: Message): number {
+  const bytes = payloadBytesOf(message);
+  return bytes > LIMITS.light_bytes_max ? bytes : 0;
+}
+
+function payloadBytesOf(message: Message): number {
+  switch (message.kind) {
+    case 'command':
+      return message.envelope.length;
+    case 'read':
+      return message.body.length;
+    case 'cache_write':
+      return message.change.length;
+    case 'chunk_write':
+    case 'chunk_grow':
+    case 'file_append':
+      return message.data.length;
+    default:
+      return 0;
+  }
+}
+
+/** Handles a request now, or queues it if the client is over its limits. */
+export function serveRequest(handlers: RequestHandlers, client: ClientConnection, message: Message): void {
+  const correlation = 'correlation' in message ? message.correlation : 0;
+  const bytes = chargedBytesOf(message);
+  client.beginRequest(correlation, bytes);
+  if (client.tryStart(correlation, bytes)) {
+    dispatchSafely(handlers, client, message);
+    return;
+  }
+  // Copy the message's buffers, because the receive buffer will soon be overwritten.
+  const copy = Object.fromEntries(
+    Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? Buffer.from(value) : value]),
+  ) as unknown as Message;
+  client.enqueue(correlation, bytes, () => dispatchSafely(handlers, client, copy));
+}
+
+function dispatchSafely(handlers: RequestHandlers, client: ClientConnection, message: Message): void {
+  try {
+    dispatch(handlers, client, message);
+  } catch (error) {
+    sendFailure(
+      client,
+      'correlation' in message ? message.correlation : 0,
+      handlers.reportException(`a ${message.kind} request`, error),
+    );
+  }
+}
+
+function dispatch(handlers: RequestHandlers, client: ClientConnection, message: Message): void {
+  const { groups, reads, commands, admin, status } = handlers;
+  let denial: ConcordError | null = null;
+  if (client.login !== null && 'correlation' in message) {
+    const access = requiredAccessOf(message);
+    denial = authorize(groups, client.login, message, access);
+    const scoped =
+      denial?.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.login.user)?.rights ?? []);
+    if (scoped) {
+      dispatch(handlers, client, scoped);
+      return;
+    }
+    client.track(message.correlation, { kind: message.kind, description: access });
+  }
+  if (denial !== null && 'correlation' in message) {
+    const isForbiddenCommand = denial.code === 'FORBIDDEN' && message.kind === 'command';
+    if (isForbiddenCommand && handlers.checkReady() === null && commands.submitForbidden(client, message, denial))
+      return;
+    handlers.audit.logRejection(client, message, denial);
+    sendFailure(client, message.correlation, denial);
+    return;
+  }
+  switch (message.kind) {
+    case 'cache_read':
+    case 'cache_write': {
+      const notReady = handlers.checkReady();
+      if (notReady !== null) sendFailure(client, message.correlation, notReady);
+      else if (message.kind === 'cache_read') handlers.cache.read(client, message);
+      else handlers.cache.write(client, message);
+      break;
+    }
+    case 'chunks_have':
+    case 'chunk_write':
+    case 'chunk_read':
+    case 'chunks_spread':
+    case 'file_append':
+    case 'chunk_grow':
+    case 'chunk_piece': {
+      const notReady = handlers.checkFilesReady();
+      // On `TOO_FEW_COPIES` the client sends the chunk to another node. On `NO_LEADER` it would wait for this node.
+      if (notReady?.code === 'NO_LEADER' && message.kind === 'chunk_write')
+        sendFailure(client, message.correlation, new ConcordError('TOO_FEW_COPIES', notReady.message));
+      else if (notReady !== null) sendFailure(client, message.correlation, notReady);
+      else handlers.files.serve(client, message);
+      break;
+    }
+    case 'command':
+    case 'read': {
+      const notReady = handlers.checkReady();
+      if (notReady !== null) {
+        reads.misdirected++;
+        sendFailure(client, message.correlation, notReady);
+      } else if (message.kind === 'command') commands.submit(client, message);
+      else reads.read(handlers.audit.watch(client, message), message);
+      break;
+    }
+    case 'keepalive':
+      handlers.sessionAddresses.record(message.session, client);
+      handlers.renewalGate.admit(message.session, () => reads.keepalive(client, message));
+      break;
+    case 'admin':
+      admin.handle(handlers.audit.watch(client, message), message);
+      break;
+    case 'subscribe':
+      status.subscribe(client.connection, message.interval_ms);
+      client.respond({ kind: 'answer', correlation: message.correlation, value: null });
+      break;
+    default:
+      break;
+  }
+}

@@ -1,0 +1,70 @@
+/**
+ * Recognizes commands that only release what their session holds, which a user can send without permission on the name.
+ * The same operations can also affect other sessions or reveal state, so their declarations require the permission, and
+ * the leader checks the hold. `lock.release` and `line.give` can do neither, and need no permission.
+ */
+
+import { findOperation, type OperationName } from '../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
+import { readArgument } from '../engine/fast-codec.js';
+import { LockService } from '../services/locks/locks.js';
+import { QueueService } from '../services/queues/queues.js';
+import { SemaphoreService } from '../services/semaphores/semaphores.js';
+import type { GroupMachine } from '../state-machine/group-machine.js';
+
+/** Release 0.2.0 of the client retries these operations until they consume their sequence number. */
+const RELEASING_OPERATIONS: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
+  'queue.ack',
+  'queue.finish',
+  'queue.nack',
+  'queue.fail',
+  'queue.reject',
+  'lock.release',
+  'lock.convert',
+  'sem.release',
+  'line.give',
+]);
+
+/** A rejection of an operation that can end a hold must consume its sequence number (see `encodeVoidFor`). */
+export function canReleaseHold(operation: number): boolean {
+  return RELEASING_OPERATIONS.has(findOperation(operation)?.name);
+}
+
+/** True if the command only releases or downgrades something that its session holds in the state of `machine`. */
+export function isReleasingOwnHold(
+  machine: GroupMachine,
+  { operation, session, name, fence, body }: Envelope,
+): boolean {
+  // A fencing token would raise the token that the Raft group requires from all other holders of the lock.
+  if (fence !== '') return false;
+  const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
+    machine.service(QueueService)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
+  const operationName = findOperation(operation)?.name;
+  switch (operationName) {
+    case 'queue.ack': {
+      const [receipts = [], followUps = []] = readArgument(operationName, body) ?? [];
+      return receipts.length > 0 && followUps.length === 0 && receipts.every(holdsMessage);
+    }
+    case 'queue.nack':
+    case 'queue.fail':
+    case 'queue.reject': {
+      const argument = readArgument(operationName, body);
+      return argument !== undefined && holdsMessage(argument);
+    }
+    case 'lock.convert': {
+      const argument = readArgument(operationName, body);
+      if (argument === undefined) return false;
+      const [owner, lock, mode] = argument;
+      return mode <= (machine.service(LockService)?.heldModeOf(session, owner, lock) ?? 0);
+    }
+    case 'sem.release': {
+      const argument = readArgument(operationName, body);
+      if (argument === undefined) return false;
+      const [owner, semaphore] = argument;
+      return (machine.service(SemaphoreService)?.permitsOf(session, owner, semaphore) ?? 0) > 0;
+    }
+    default:
+      return false;
+  }
+}

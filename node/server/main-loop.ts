@@ -1,0 +1,95 @@
+/**
+ * The main loop of a node. Input is processed as it arrives. When no more is waiting, the iteration ends by sending all
+ * messages and writing all entries together. If there are only responses to send (typical of a busy cache), a shorter
+ * ending suffices. When a timer fires, the node reads its sockets first: after an event loop stall, expired timers
+ * would otherwise run before heartbeats that have already arrived.
+ */
+import type { Scheduler, Timer } from '../../protocol/platform/env.js';
+import { DurationHistogram } from '../../protocol/util/histogram.js';
+
+export interface MainLoopHandlers {
+  /** Called when a deadline has passed and no input is waiting. */
+  tick(now: number): void;
+  /** Sends responses and, unless `responsesOnly`, all other output. Returns the next deadline in monotonic ms. */
+  endIteration(now: number, responsesOnly: boolean): number;
+}
+
+/** A timer that is due within this time counts as about to fire. */
+const TIMER_IMMINENT_MS = 10;
+
+export class MainLoop {
+  /** Durations of loop iterations, from the first input to the end of the output. */
+  readonly durations = new DurationHistogram();
+  readonly #scheduler: Scheduler;
+  readonly #handlers: MainLoopHandlers;
+  #isEndScheduled = false;
+  #responsesOnly = true;
+  #startedAt = 0;
+  #isStopped = false;
+  #timer: Timer | null = null;
+  #timerDueAt = Number.POSITIVE_INFINITY;
+  /** The deadline that the last loop iteration returned, in monotonic ms. */
+  #deadline = Number.POSITIVE_INFINITY;
+
+  constructor(scheduler: Scheduler, handlers: MainLoopHandlers) {
+    this.#scheduler = scheduler;
+    this.#handlers = handlers;
+  }
+
+  /** Schedules the end of the loop iteration. Called after each input; repeated calls are coalesced. */
+  wake(): void {
+    this.#responsesOnly = false;
+    this.wakeForResponses();
+  }
+
+  wakeForResponses(): void {
+    if (this.#isEndScheduled || this.#isStopped) return;
+    this.#isEndScheduled = true;
+    this.#startedAt = this.#scheduler.now();
+    this.#scheduler.defer(() => this.#endIteration());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #endIteration(): void {
+    this.#isEndScheduled = false;
+    if (this.#isStopped) return;
+    const startedAt = this.#startedAt;
+    const responsesOnly = this.#responsesOnly;
+    this.#responsesOnly = true;
+    this.#armTimer(this.#handlers.endIteration(this.#scheduler.now(), responsesOnly));
+    this.durations.recordMs(this.#scheduler.now() - startedAt);
+  }
+
+  // Most deadlines move later with every heartbeat, and resetting the timer in each iteration is expensive. So an early
+  // timer is kept, unless it is about to wake the process needlessly.
+  #armTimer(deadline: number): void {
+    this.#deadline = deadline;
+    const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < this.#scheduler.now() + TIMER_IMMINENT_MS;
+    if (this.#timer !== null && this.#timerDueAt <= deadline && !wouldFireEarly) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+    if (deadline === Number.POSITIVE_INFINITY || this.#isStopped) return;
+    this.#timerDueAt = deadline;
+    this.#timer = this.#scheduler.after(Math.max(0, deadline - this.#scheduler.now()), () => this.#onTimer());
+  }
+
+  #onTimer(): void {
+    this.#timer = null;
+    this.#scheduler.defer(() =>
+      this.#scheduler.defer(() => {
+        if (this.#isStopped) return;
+        const now = this.#scheduler.now();
+        if (now < this.#deadline) {
+          this.#armTimer(this.#deadline);
+          return;
+        }
+        this.#handlers.tick(now);
+        this.wake();
+      }),
+    );
+  }
+}

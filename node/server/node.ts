@@ -1,0 +1,346 @@
+/** A Concord node: starts and stops its subsystems, routes their input, and drives them in each loop iteration. */
+
+import { ConcordError } from '../../protocol/errors.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
+import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
+import type { Message } from '../../protocol/wire/messages.js';
+import { isCachePeerMessage } from '../cache/backup-replication.js';
+import type { NodeCache } from '../cache/node-cache.js';
+import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
+import type { Environment } from '../environment/environment.js';
+import type { NodeFiles } from '../files/node-files.js';
+import type { RecoveredStorage } from '../groups/create-raft-group.js';
+import type { Groups } from '../groups/groups.js';
+import type { IntegrityManager } from '../integrity/integrity-manager.js';
+import type { MetricsRegistry } from '../monitoring/metrics.js';
+import { buildNodeState, catchUpStatus } from '../monitoring/node-status.js';
+import type { ClientConnection } from '../network/clients.js';
+import { EntryBatchError } from '../raft/entry-batch.js';
+import { LostEntriesError, type PeerMessage } from '../raft/types.js';
+import { replicaStoppedError } from '../replicas/stop.js';
+import { type RequestHandlers, serveRequest } from '../requests/dispatch.js';
+import { OlderCopyError, StorageError } from '../storage/errors.js';
+import type { MainLoopHandlers } from './main-loop.js';
+import { Subsystems } from './subsystems.js';
+
+const LEADERSHIP_TRANSFER_MS_MAX = 2000;
+/**
+ * A stopping node rejects cache writes until none has arrived for `WRITE_IDLE_MS`, for at most `WRITE_DRAIN_MS_MAX`. If
+ * it closed its connections earlier, clients would not learn the outcome of their in-flight writes.
+ */
+const WRITE_IDLE_MS = 50;
+const WRITE_DRAIN_MS_MAX = 500;
+
+export class Node {
+  /** Public for tests and the simulator, like `integrity`, `cache` and `files`. */
+  readonly groups: Groups;
+  readonly integrity: IntegrityManager;
+  readonly cache: NodeCache;
+  readonly files: NodeFiles;
+  readonly metrics: MetricsRegistry;
+  readonly #subsystems: Subsystems;
+  readonly #requestContext: RequestHandlers;
+  #unflushed: Connection[] = [];
+  /** True while the end of a loop iteration runs. Outgoing messages are then buffered and flushed together. */
+  #isEndingIteration = false;
+  /** The next deadline of the Raft groups, in monotonic ms. */
+  #deadline = Number.POSITIVE_INFINITY;
+  #isBootstrapped = false;
+  #isStopping = false;
+  #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
+
+  constructor(env: Environment, options: NodeOptions, recovered: RecoveredStorage, handlers: NodeHandlers) {
+    const loopHandlers: MainLoopHandlers = {
+      tick: (now) => this.#tick(now),
+      endIteration: (now, responsesOnly) => this.#endIterationOrFail(now, responsesOnly),
+    };
+    const subsystems = new Subsystems(env, options, recovered, handlers, loopHandlers, {
+      onBootstrapped: () => this.#onBootstrapped(),
+      onLinkUp: (peer) => this.#onPeerUp(peer),
+      onLinkDown: (peer, reason) => this.#onPeerDown(peer, reason),
+      onAddressChanged: () => this.#announceLeaders(),
+      onPeerMessage: (peer, message) => this.#onPeerMessage(peer, message),
+      onClientClosed: (client) => this.#onClientDown(client),
+      onClientMessage: (client, message) => this.#onClientMessage(client, message),
+      onOutputQueued: (connection) => this.#scheduleFlush(connection),
+    });
+    this.#subsystems = subsystems;
+    this.groups = subsystems.groups;
+    this.integrity = subsystems.integrity;
+    this.cache = subsystems.cache;
+    this.files = subsystems.files;
+    this.metrics = subsystems.metrics;
+    this.#requestContext = {
+      ...subsystems,
+      checkReady: () => this.#notReadyError(),
+      checkFilesReady: () => this.#filesNotReadyError(),
+    };
+  }
+
+  /** Starts the node. `done` receives the listening address, or the error from opening the port. */
+  start(done: (error: Error | null, address: string) => void): void {
+    const { stateStorage, network, handlers } = this.#subsystems;
+    stateStorage.load(() => handlers.onStateLoaded());
+    network.open((error, listener) => {
+      if (listener !== null && error === null) {
+        handlers.event('listening', { address: listener.address });
+        done(null, listener.address);
+      } else done(error, '');
+    });
+  }
+
+  /** Stops gracefully: transfers leaderships, responds to the requests that it can, and closes all resources. */
+  stop(done: () => void): void {
+    // Relinquish the cache lines first, so that other caches need not wait for this cache's session to expire. That may
+    // need this node's vote, so the node keeps serving until the cache is closed.
+    this.cache.close(() => this.#drain(done));
+  }
+
+  #drain(done: () => void): void {
+    this.#isStopping = true;
+    const startedAt = this.#subsystems.now();
+    const isStaying = (id: string) => !this.cache.isStopping(id);
+    const poll = () => {
+      const now = this.#subsystems.now();
+      if (this.#subsystems.isHalted) return;
+      const hasRecentWrites = now < Math.min(this.#lastCacheWriteAt + WRITE_IDLE_MS, startedAt + WRITE_DRAIN_MS_MAX);
+      const mustWait =
+        (this.groups.transferLeaderships(now, isStaying) && now < startedAt + LEADERSHIP_TRANSFER_MS_MAX) ||
+        hasRecentWrites;
+      this.#subsystems.loop.wake();
+      if (mustWait) this.#subsystems.env.scheduler.after(5, poll);
+      else this.#close(done);
+    };
+    poll();
+  }
+
+  /** Stops immediately and closes all resources, without finishing pending work. */
+  halt(done: () => void): void {
+    this.#subsystems.isHalted = true;
+    this.#subsystems.loop.stop();
+    this.cache.halt();
+    this.#closeResources(done);
+  }
+
+  // --- input
+
+  #onBootstrapped(): void {
+    const { network, handlers, wake } = this.#subsystems;
+    const { cluster, incarnation } = network.members.identity;
+    this.#isBootstrapped = true;
+    handlers.event('member', { cluster, incarnation });
+    const now = this.#subsystems.now();
+    for (const peer of network.peers.connected()) this.#notifyConnected(peer, now);
+    wake();
+  }
+
+  #onPeerUp(peer: string): void {
+    const { handlers, network, now } = this.#subsystems;
+    handlers.event('peer up', { peer, address: network.peers.addressOf(peer) });
+    if (this.#isBootstrapped) this.#notifyConnected(peer, now());
+    this.#onPeersChanged();
+  }
+
+  #notifyConnected(peer: string, now: number): void {
+    this.integrity.sendSkippedEntries(peer);
+    this.groups.multiRaft.onConnected(peer, now, this.#subsystems.network.members.features.electionTimeoutOf(peer));
+  }
+
+  #onPeerDown(peer: string, reason: CloseReason): void {
+    this.#subsystems.handlers.event('peer down', { peer, reason: reason.message });
+    if (this.#isBootstrapped) this.groups.multiRaft.onDisconnected(peer, this.#subsystems.now());
+    this.#onPeersChanged();
+  }
+
+  #onPeersChanged(): void {
+    this.cache.onPeersChanged();
+    this.#subsystems.layout.requestCheck();
+    this.#subsystems.notifyChanged();
+  }
+
+  #onPeerMessage(peer: string, message: Message): void {
+    const { isHalted, diskGuard, layout, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
+    // A member's first message is its introduction, which bootstraps this node.
+    if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message.kind)) return;
+    if (isCachePeerMessage(message)) this.cache.onPeerMessage(peer, message);
+    else if (message.kind === 'room' || message.kind === 'behind') layout.requestCheck();
+    else if (message.kind === 'overdue') renewalGate.reportOverdue(peer, message.sessions, now());
+    else if (message.kind === 'settled') layout.onShardsSettled(message.shards);
+    else this.#routeToReplicas(peer, message);
+    if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
+    else wake();
+  }
+
+  #routeToReplicas(peer: string, message: Message): void {
+    const { status, stateStorage, network, now, fatal } = this.#subsystems;
+    // A leader's status includes the replication progress of its followers.
+    if (message.kind === 'append_reply') status.markChanged();
+    try {
+      if (!stateStorage.receive(peer, message) && !this.integrity.receive(peer, message))
+        this.groups.multiRaft.receive(peer, message as PeerMessage, now());
+    } catch (error) {
+      if (error instanceof LostEntriesError) fatal(new OlderCopyError(error.message));
+      else if (error instanceof EntryBatchError)
+        network.peers.disconnect(peer, new ConcordError('BAD_MESSAGE', `append: ${error.message}`));
+      else throw error;
+    }
+  }
+
+  #onClientMessage(client: ClientConnection, message: Message): void {
+    // A pong is not a request, so it gets no response.
+    if (message.kind === 'pong' || this.#subsystems.isHalted) return;
+    // Only cache writes delay a shutdown, because clients retry all other requests on another node.
+    if (message.kind === 'cache_write') this.#lastCacheWriteAt = this.#subsystems.now();
+    serveRequest(this.#requestContext, client, message);
+    if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
+    else this.#subsystems.loop.wake();
+  }
+
+  #notReadyError(): ConcordError | null {
+    const { id } = this.#subsystems.options;
+    if (this.#isStopping) return new ConcordError('STOPPING', `${id} is stopping`);
+    if (!this.#isBootstrapped)
+      return new ConcordError(
+        'NO_LEADER',
+        `${id} is waiting for all initial members to connect, to bootstrap the cluster`,
+      );
+    const { suspended, stopped, raft } = this.groups.coordination;
+    if (!suspended) return null;
+    if (stopped !== null) return replicaStoppedError(raft.id, stopped, true);
+    return new ConcordError('NO_LEADER', `${id} is loading the cluster state from a snapshot`);
+  }
+
+  // A node that is catching up responds slowly to each request for a file, so clients should use another node's copy.
+  #filesNotReadyError(): ConcordError | null {
+    const error = this.#notReadyError();
+    if (error !== null) return error;
+    const { gossip } = this.#subsystems.network.members;
+    if (this.files.isOpen && !(gossip.isBehind && gossip.readyPeers().length > 0)) return null;
+    return new ConcordError('NO_LEADER', `${this.#subsystems.options.id} has just started and is catching up`);
+  }
+
+  #onClientDown(client: ClientConnection): void {
+    this.#subsystems.status.unsubscribe(client.connection);
+    this.#subsystems.status.markChanged();
+    for (const replica of this.groups.replicas()) replica.detach(client);
+  }
+
+  // --- loop iteration
+
+  #tick(now: number): void {
+    // With a full disk, the node could not persist a vote for itself, so it must not start an election.
+    if (this.#isBootstrapped && !this.#subsystems.diskGuard.isFull) this.groups.multiRaft.tick(now);
+  }
+
+  // Applying entries reads the state store. A corrupt row stops the node, and the next start repairs the data.
+  #endIterationOrFail(now: number, responsesOnly: boolean): number {
+    try {
+      return this.#endIteration(now, responsesOnly);
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error;
+      this.#subsystems.fatal(error);
+      return Number.POSITIVE_INFINITY;
+    }
+  }
+
+  #endIteration(now: number, responsesOnly = false): number {
+    const { status, diskGuard } = this.#subsystems;
+    this.#isEndingIteration = true;
+    if (this.cache.serveReads(now)) status.markChanged();
+    if (this.#isBootstrapped && !(responsesOnly && now < this.#deadline)) {
+      diskGuard.poll(now);
+      this.#deadline = this.#advance(now);
+    }
+    status.onIterationEnd(now);
+    this.#isEndingIteration = false;
+    this.#flush();
+    return Math.max(Math.min(this.#deadline, status.deadline()), diskGuard.earliestWakeTime(now));
+  }
+
+  // Send messages and write entries first, so that peers and the disk work while this node applies committed entries.
+  #advance(now: number): number {
+    const { network, layout, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
+    const { clocks, gossip } = network.members;
+    clocks.onIterationEnd(now);
+    const haveMembersChanged = layout.onIterationEnd(now);
+    const recallDeadline = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
+    this.groups.propose(now);
+    const output = this.groups.takeOutput();
+    const { messages, changes, hasProgress } = output;
+    layout.onRaftOutput(output);
+    for (const { to, message } of messages) network.peers.send(to, message);
+    stateStorage.handleOutput(output);
+    this.#flush();
+    this.#subsystems.groupCommit.writePending(this.groups.busyGroups());
+    for (const change of changes) {
+      this.#subsystems.handlers.event('role', { ...change });
+      this.integrity.comparer.onLeaderChanged(change.group);
+    }
+    if (this.groups.apply()) this.#subsystems.loop.wake();
+    if (gossip.isBehind && this.notReadyReason() === null) gossip.setCaughtUp();
+    const { raft, applied } = this.groups.coordination;
+    if (raft.leader !== '') {
+      this.cache.onApplied(applied);
+      this.files.poll();
+      if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
+    }
+    commands.retry();
+    admin.checkTransfers(now);
+    if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
+    if (hasProgress) this.#subsystems.status.markChanged();
+    const storageDeadline = Math.min(this.integrity.onIterationEnd(now), stateStorage.poll());
+    const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
+    return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), layout.deadline(), clocks.deadline());
+  }
+
+  #announceLeaders(): void {
+    const leaders = this.#subsystems.redirects.leadersMessage();
+    for (const client of this.#subsystems.network.clients.all()) client.push(leaders);
+  }
+
+  #scheduleFlush(connection: Connection): void {
+    this.#unflushed.push(connection);
+    if (!this.#isEndingIteration) this.#subsystems.loop.wakeForResponses();
+  }
+
+  #flush(): void {
+    if (this.#unflushed.length === 0) return;
+    const connections = this.#unflushed;
+    this.#unflushed = [];
+    for (const connection of connections) connection.flush();
+  }
+
+  // --- status
+
+  state(): NodeState {
+    return buildNodeState(this.#subsystems);
+  }
+
+  /** Reports an exception thrown by external code that reads the node's state, such as a metrics scrape. */
+  reportException(source: string, error: unknown): void {
+    this.integrity.reportException(source, error);
+  }
+
+  /** Returns why clients should avoid this node and no peer should stop yet, or null. A missing leader is no reason. */
+  notReadyReason(): string | null {
+    return this.#notReadyError()?.message ?? catchUpStatus(this.#subsystems);
+  }
+
+  // --- shutdown
+
+  #close(done: () => void): void {
+    this.#endIteration(this.#subsystems.now());
+    this.#subsystems.loop.stop();
+    this.#subsystems.groupCommit.drain(() => {
+      this.#flush();
+      this.#closeResources(done);
+    });
+  }
+
+  #closeResources(done: () => void): void {
+    const { audit, network, log, stateStorage } = this.#subsystems;
+    audit.close();
+    this.integrity.comparer.close();
+    this.files.close(() => network.close(() => log.close(() => stateStorage.close(done))));
+  }
+}

@@ -1,0 +1,132 @@
+/** Applies the cluster map on this node: updates peer links, moves shards and, on the leader of `c`, edits the map. */
+
+import { encode } from '../../protocol/encoding/codec.js';
+import { CLUSTER_SERVICE } from '../../protocol/schema/services/cluster.js';
+import type { NodeCache } from '../cache/node-cache.js';
+import type { StateStorage } from '../checkpoints/state-storage.js';
+import type { NodeOptions } from '../config/node-options.js';
+import { RULES_V4 } from '../engine/rules.js';
+import type { Groups, GroupsOutput } from '../groups/groups.js';
+import type { IntegrityManager } from '../integrity/integrity-manager.js';
+import type { Network } from '../network/network.js';
+import { LastCopyGuard } from '../placement/last-copy-guard.js';
+import { PlacementController } from '../placement/placement-controller.js';
+import { ShardMover } from '../placement/shard-mover.js';
+import { ZoneReporter } from '../placement/zone-reporter.js';
+import type { GroupId } from '../raft/types.js';
+
+const MAP_REFRESH_TIMEOUT_MS = 1000;
+
+const SET_ZONE = CLUSTER_SERVICE.operations['member.zone'].number;
+
+export interface PlacementManagerHost {
+  readonly groups: Groups;
+  readonly network: Network;
+  readonly stateStorage: StateStorage;
+  readonly cache: NodeCache;
+  readonly integrity: IntegrityManager;
+  readonly now: () => number;
+}
+
+export class PlacementManager {
+  readonly #self: string;
+  readonly #groups: Groups;
+  readonly #network: Network;
+  readonly #controller: PlacementController;
+  readonly #mover: ShardMover;
+  readonly #zoneReporter: ZoneReporter;
+  /** The log index of the last cluster map change that this node has processed. */
+  #lastMapIndex = 0;
+
+  constructor(options: NodeOptions, host: PlacementManagerHost) {
+    const { groups, network, stateStorage, cache, integrity, now } = host;
+    const { id: self, zone = '' } = options;
+    this.#self = self;
+    this.#groups = groups;
+    this.#network = network;
+    const map = () => groups.clusterMap;
+    const lastCopies = new LastCopyGuard(() => groups.files);
+    this.#controller = new PlacementController(groups.coordination, options, {
+      now,
+      map,
+      clusterName: () => network.members.identity.cluster,
+      initialMembers: () => network.members.initialMembers(),
+      isConnected: (id) => id === self || network.peers.isUp(id),
+      repairDuration: (id) => stateStorage.repairDuration_ms(id),
+      requiredStay: (leaving, staying) => lastCopies.requiredStay(leaving, staying),
+    });
+    this.#mover = new ShardMover({
+      self,
+      now,
+      map,
+      canLead: (id) =>
+        id === self ||
+        (network.members.gossip.readyPeers().includes(id) &&
+          !cache.isStopping(id) &&
+          !integrity.recovery.hasStoppedReplica(id) &&
+          !groups.coordination.raft.isCutOff(id, now())),
+      shards: () => groups.shards(),
+      timeInRole: (group) => groups.roleDuration_ms(group),
+      refreshMap: (done) =>
+        groups.coordination.confirmRead(now() + MAP_REFRESH_TIMEOUT_MS, (error) => done(error === null)),
+      reportSettled: (shards) => this.#reportSettled(shards),
+    });
+    this.#zoneReporter = new ZoneReporter(self, zone, {
+      map() {
+        const { suspended, machine, raft } = groups.coordination;
+        return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.clusterMap;
+      },
+      report: (done) => cache.host.runCommand(SET_ZONE, encode([self, zone]), done),
+    });
+  }
+
+  requestCheck(): void {
+    this.#controller.requestCheck();
+    this.#mover.requestCheck();
+  }
+
+  /** Schedules a placement check if the Raft output reports a state change in any group. */
+  onRaftOutput({ changes }: GroupsOutput): void {
+    if (changes.length > 0) this.requestCheck();
+  }
+
+  /** Handles another node's report that shards which it leads have reached their target replicas. */
+  onShardsSettled(shards: readonly (readonly [group: GroupId, epoch: number])[]): void {
+    this.#controller.onShardsSettled(shards);
+  }
+
+  /** Must be called before proposals are sent. Returns true if the cluster's members have changed. */
+  onIterationEnd(now: number): boolean {
+    const membersChanged = this.#applyMapChanges();
+    this.#mover.onIterationEnd(now);
+    this.#controller.onIterationEnd(now);
+    this.#zoneReporter.onIterationEnd(now);
+    return membersChanged;
+  }
+
+  deadline(): number {
+    return Math.min(this.#controller.deadline(), this.#mover.deadline());
+  }
+
+  #applyMapChanges(): boolean {
+    const { clusterMap, coordination } = this.#groups;
+    if (coordination.suspended || clusterMap.changedIndex === this.#lastMapIndex) return false;
+    this.#lastMapIndex = clusterMap.changedIndex;
+    this.#zoneReporter.requestCheck();
+    this.requestCheck();
+    const others = [...clusterMap.members()].filter(({ id }) => id !== this.#self);
+    const ownAddress = clusterMap.member(this.#self)?.address;
+    return this.#network.members.updateMembers(
+      new Map(others.map((member) => [member.id, member])),
+      clusterMap.changedIndex,
+      ownAddress,
+    );
+  }
+
+  #reportSettled(shards: readonly (readonly [GroupId, number])[]): void {
+    const { leader, isLeader } = this.#groups.coordination.raft;
+    if (isLeader) this.#controller.onShardsSettled(shards);
+    else if (leader !== '')
+      this.#network.peers.send(leader, { kind: 'settled', shards: shards.map(([id, epoch]) => [id, epoch]) });
+  }
+}

@@ -1,0 +1,397 @@
+/** Creates the subsystems of a node and connects them to each other. */
+import { encode } from '../../protocol/encoding/codec.js';
+import type { ConcordError } from '../../protocol/errors.js';
+import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
+import { CACHE_SETTINGS, NodeCache } from '../cache/node-cache.js';
+import { RecallLimit } from '../cache/recall-limit.js';
+import { RenewalGate } from '../cache/renewal-gate.js';
+import { StateStorage } from '../checkpoints/state-storage.js';
+import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
+import { RULES_V4 } from '../engine/rules.js';
+import type { Environment } from '../environment/environment.js';
+import { rowsAfter, type StateStore } from '../environment/state-store.js';
+import { NodeFiles } from '../files/node-files.js';
+import { FILE_SETTINGS, fileLimitsFor } from '../files/settings.js';
+import type { RecoveredStorage } from '../groups/create-raft-group.js';
+import { DiskSpaceGuard } from '../groups/disk-space-guard.js';
+import { GroupCommit } from '../groups/group-commit.js';
+import { Groups, type GroupsOptions } from '../groups/groups.js';
+import type { IntegrityHost } from '../integrity/host.js';
+import { IntegrityManager } from '../integrity/integrity-manager.js';
+import { SkippedEntries } from '../integrity/skipped-entries.js';
+import { createStateCopier } from '../integrity/state-copy.js';
+import type { MetricsRegistry } from '../monitoring/metrics.js';
+import { createNodeMetrics } from '../monitoring/node-metrics.js';
+import { buildNodeState, listSessions } from '../monitoring/node-status.js';
+import { buildRingReport } from '../monitoring/ring-report.js';
+import { StatusFeed } from '../monitoring/status-feed.js';
+import { AddressReporter } from '../network/address-reporter.js';
+import type { Membership } from '../network/membership.js';
+import { Network, type NetworkHandlers } from '../network/network.js';
+import type { Replica } from '../replicas/replica.js';
+import { accessStateOf, checkPermissions, logIn } from '../requests/access.js';
+import { AdminHandler } from '../requests/admin.js';
+import { AuditLog } from '../requests/audit.js';
+import { BackupHandler } from '../requests/backup.js';
+import { handleCertificateRequest } from '../requests/certificate.js';
+import { CommandHandler, type CommandHost } from '../requests/commands.js';
+import { InvitationHandler } from '../requests/invitation.js';
+import { ReadHandler } from '../requests/reads.js';
+import { recheckConnections } from '../requests/recheck.js';
+import { Redirects } from '../requests/redirects.js';
+import { requiredAccessOf } from '../requests/required-permissions.js';
+import { SessionAddresses } from '../requests/session-addresses.js';
+import { CompactedError } from '../storage/errors.js';
+import type { LogLocation, WriteAheadLog } from '../storage/write-ahead-log.js';
+import { MainLoop, type MainLoopHandlers } from './main-loop.js';
+import { PlacementManager } from './placement-manager.js';
+
+/** The first entry version whose members also understand the cache shutdown messages `stopping` and `needed`. */
+const CACHE_SHUTDOWN_VERSION = 3;
+const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
+/** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
+const READ_INDEX_WAIT_MS_MAX = 1000;
+
+export type NetworkInput = Pick<
+  NetworkHandlers,
+  | 'onBootstrapped'
+  | 'onLinkUp'
+  | 'onLinkDown'
+  | 'onAddressChanged'
+  | 'onPeerMessage'
+  | 'onClientClosed'
+  | 'onClientMessage'
+  | 'onOutputQueued'
+>;
+
+/**
+ * Many subsystems take this object as their host, and declare the members that they use. A subsystem can reach one that
+ * is created later only through a function, which it must not call from its constructor.
+ */
+export class Subsystems {
+  readonly env: Environment;
+  readonly options: NodeOptions;
+  readonly handlers: NodeHandlers;
+  readonly log: WriteAheadLog;
+  readonly #store: StateStore;
+  readonly startedAt: number;
+  readonly loop: MainLoop;
+  readonly groups: Groups;
+  readonly stateStorage: StateStorage;
+  readonly integrity: IntegrityManager;
+  readonly diskGuard: DiskSpaceGuard;
+  readonly groupCommit: GroupCommit;
+  readonly audit: AuditLog;
+  readonly sessionAddresses: SessionAddresses;
+  readonly commands: CommandHandler;
+  readonly reads: ReadHandler;
+  readonly admin: AdminHandler;
+  readonly status: StatusFeed;
+  readonly cache: NodeCache;
+  readonly renewalGate = new RenewalGate();
+  readonly recallLimit: RecallLimit;
+  readonly files: NodeFiles;
+  readonly network: Network;
+  readonly addressReporter: AddressReporter;
+  readonly layout: PlacementManager;
+  readonly redirects: Redirects;
+  readonly metrics: MetricsRegistry;
+  /** True once the node has stopped. The node then ignores all input. */
+  isHalted = false;
+
+  constructor(
+    env: Environment,
+    options: NodeOptions,
+    recovered: RecoveredStorage,
+    handlers: NodeHandlers,
+    loopHandlers: MainLoopHandlers,
+    input: NetworkInput,
+  ) {
+    const { log, store } = recovered;
+    const { id, identity } = options;
+    this.env = env;
+    this.options = options;
+    this.handlers = handlers;
+    this.log = log;
+    this.#store = store;
+    this.startedAt = this.now();
+    this.loop = new MainLoop(env.scheduler, loopHandlers);
+    const skipped = new SkippedEntries(identity.skipped ?? [], (entries, done) =>
+      this.#members.saveSkipped(entries, done),
+    );
+    this.groups = this.#createGroups(recovered, skipped);
+    this.stateStorage = this.#createStateStorage(recovered);
+    this.integrity = this.#createIntegrity(skipped);
+    this.diskGuard = new DiskSpaceGuard(
+      log,
+      this.groups,
+      options.raft.election_ms,
+      this.#isLowOnSpace,
+      () => this.#members.gossip,
+    );
+    this.groupCommit = new GroupCommit(log, this.now, this.wakeIfBusy, () => this.#members.identity.bootstrapped);
+    this.audit = new AuditLog(env.scheduler, handlers.event);
+    this.sessionAddresses = new SessionAddresses(this.groups);
+    this.commands = this.#createCommands();
+    this.reads = new ReadHandler(this.groups, this);
+    this.admin = this.#createAdmin();
+    this.status = new StatusFeed(
+      () => buildNodeState(this),
+      (error) => this.reportException('status', error),
+    );
+    this.cache = this.#createCache();
+    this.recallLimit = this.#createRecallLimit();
+    this.files = this.#createFiles();
+    this.network = this.#createNetwork(input);
+    this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
+    this.layout = new PlacementManager(options, this);
+    this.redirects = new Redirects(id, this.groups, this.network);
+    this.metrics = createNodeMetrics(this);
+  }
+
+  readonly now = (): number => this.env.scheduler.now();
+  readonly wake = (): void => this.loop.wake();
+  readonly replica = (group: string): Replica | undefined => this.groups.replica(group);
+  readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeader(replica);
+  readonly reportException = (source: string, error: unknown): ConcordError =>
+    this.integrity.reportException(source, error);
+  readonly #isLowOnSpace = (): boolean => this.log.spaceStatus() !== 'ok' || this.#store.isDiskFull;
+
+  /** Most heartbeat responses and completed disk writes commit nothing, so they need no loop iteration. */
+  readonly wakeIfBusy = (): void => {
+    if (this.groups.isBusy) this.loop.wake();
+  };
+
+  /** Schedules a loop iteration that also checks the node's status for changes. */
+  readonly notifyChanged = (): void => {
+    this.status.markChanged();
+    this.loop.wake();
+  };
+
+  readonly fatal = (error: Error): void => {
+    this.isHalted = true;
+    this.loop.stop();
+    this.handlers.fatal(error);
+  };
+
+  get #members(): Membership {
+    return this.network.members;
+  }
+
+  #createGroups({ store, checkpointMetadata, recoveredLog }: RecoveredStorage, skipped: SkippedEntries): Groups {
+    const { options, env } = this;
+    const spaceOf = (group: string) => this.stateStorage.checkpoints.latestOf(group)?.space ?? 0;
+    const groupsOptions: GroupsOptions = {
+      self: options.id,
+      initialMembers: options.initialMembers,
+      shards: options.shards,
+      settings: options.raft,
+      random: env.random,
+      recoveredLog,
+      checkpointMetadata,
+      repairing: options.identity.repairing,
+      memory_budget: options.budgets.memory_budget,
+      hasLogins: env.certificate !== undefined,
+      limits: { ...fileLimitsFor(options.files ?? FILE_SETTINGS), ...options.limits },
+    };
+    return new Groups(groupsOptions, {
+      now: this.now,
+      wake: this.wake,
+      wall: ({ configuration }) => this.#members.clocks.time(configuration),
+      spread: ({ configuration }) => this.#members.clocks.spread(configuration),
+      findOutdated: (raft, version) => this.#members.features.findOutdated(version, (id) => raft.hasVoter(id)),
+      readBatch: (location, done) => this.#readEntryBatch(location, done),
+      onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
+      readRow: (group, key) => store.get(spaceOf(group), key),
+      rowsAfter: (group, key) => rowsAfter(store, spaceOf(group), key),
+      onUsersChanged: (users) => recheckConnections(this, users),
+      onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
+      integrity: {
+        reportException: this.reportException,
+        onStopped: (replica, error) => this.integrity.recovery.onReplicaStopped(replica, error),
+        isSkipped: (group, { index, term }) => skipped.has(group, index, term),
+        onDigestEntryApplied: (replica, at) => this.integrity.comparer.onDigestEntryApplied(replica, at),
+        afterOperation: options.faults?.afterOperation,
+      },
+    });
+  }
+
+  #createStateStorage(recovered: RecoveredStorage): StateStorage {
+    const { budgets, identity } = this.options;
+    const storageOptions = { ...recovered, groups: this.groups, budgets, needsRepair: identity.repairing.length > 0 };
+    return new StateStorage(this.env, storageOptions, {
+      wake: this.wake,
+      fatal: this.fatal,
+      event: this.handlers.event,
+      onStatusChanged: () => this.status.markChanged(),
+      send: (to, message) => this.network.peers.send(to, message),
+      ensureConnected: (to) => this.network.peers.dialNow(to),
+      peers: () => this.#members.peerIds(),
+      isRebuildSource: (group, member) => this.integrity.recovery.isRebuildSource(group, member),
+      onRebuilt: (replica) => this.integrity.recovery.onReplicaRebuilt(replica),
+      persistRepaired: (group, done) => this.#members.markRepaired(group, done),
+    });
+  }
+
+  #createIntegrity(skipped: SkippedEntries): IntegrityManager {
+    const { id, data, compare_ms = 0 } = this.options;
+    const isCurrent = (peer: string) => this.#members.features.supports(peer, RULES_V4);
+    const host: IntegrityHost = {
+      self: id,
+      groups: this.groups,
+      storage: this.stateStorage,
+      now: this.now,
+      notifyChanged: this.notifyChanged,
+      logEvent: this.handlers.event,
+      peers: () => this.network.peers.connected().filter(isCurrent),
+      isOutdated: (peer) => this.network.peers.isUp(peer) && !isCurrent(peer),
+      send: (to, message) => isCurrent(to) && this.network.peers.send(to, message),
+      fatal: (error) => this.isHalted || this.fatal(error),
+    };
+    return new IntegrityManager(host, skipped, createStateCopier(this.env.files, this.#store, data), compare_ms);
+  }
+
+  #createCommands(): CommandHandler {
+    const { now, notLeaderError, groups, audit, sessionAddresses } = this;
+    const host: CommandHost = {
+      now,
+      notLeader: notLeaderError,
+      lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, now()),
+      checkPermissions: (user, envelope) =>
+        checkPermissions(accessStateOf(groups), user, requiredAccessOf({ kind: 'command', correlation: 0, envelope })),
+      verify: (command, done) => this.files.verifyChunksExist(command, done),
+      watch: (client, command) =>
+        audit.watchCommand(command.session === 0 ? sessionAddresses.watchOpen(client) : client, command),
+    };
+    return new CommandHandler(host, groups);
+  }
+
+  #createAdmin(): AdminHandler {
+    const { now, wake, replica, notLeaderError, reportException, groups, integrity, stateStorage, options, env } = this;
+    const backup = new BackupHandler(stateStorage.backupExporter, this);
+    const invitations = new InvitationHandler(this);
+    return new AdminHandler({
+      self: options.id,
+      now,
+      wake,
+      replica,
+      notLeaderError,
+      reportException,
+      loadBatch: (batch, done) => this.#readEntryBatch(batch.location, done, () => done(null)),
+      checkpointIndex: (group) => stateStorage.checkpoints.indexOf(group),
+      compare: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
+      skip: (target, index, force, done) => integrity.skip(target, index, force, done),
+      status: () => buildNodeState(this),
+      sessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
+      metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
+      ring: (name) => buildRingReport(groups.clusterMap, name),
+      handleCache: (command, argument, deadline_ms, done) =>
+        this.cache.runAdminRequest(command, argument, deadline_ms, done),
+      // Wait until earlier file commits are applied on this node. Without a leader, the request uses the local state.
+      handleFiles: (command, argument, done) =>
+        groups.coordination.confirmRead(now() + READ_INDEX_WAIT_MS_MAX, () =>
+          this.files.admin.runAdminRequest(command, argument, done),
+        ),
+      handleInvitation: (argument, done) => invitations.handle(argument, done),
+      handleCertificate: (argument, done) => handleCertificateRequest(env.certificate, argument, done),
+      handleBackup: (argument, deadline_ms, done) => backup.handle(argument, now() + deadline_ms, done),
+      faults: options.faults,
+      onFaultsChanged: (command) => {
+        if (command !== 'faults')
+          this.handlers.event('fault', { word: command, faults: options.faults?.activeFaults() });
+        this.notifyChanged();
+      },
+    });
+  }
+
+  #createCache(): NodeCache {
+    const { groups, options } = this;
+    return new NodeCache(options.id, this.env, options.cache ?? CACHE_SETTINGS, {
+      nodes: () => [this.network.localAddress],
+      onStatusChanged: this.notifyChanged,
+      isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
+      peers: {
+        self: options.id,
+        sessions: (from) => groups.sessions.allWithNodes(from),
+        isSessionOpen: (session) => groups.sessions.isOpen(session),
+        nodeOf: (session) => groups.sessions.nodeOf(session),
+        connected: () => this.network.peers.connected().sort(),
+        isUp: (id) => this.network.peers.isUp(id),
+        messagesReceivedFrom: (id) => this.#members.messageCountFrom(id),
+        supportsShutdownQuery: (id) => this.#members.features.supports(id, CACHE_SHUTDOWN_VERSION),
+        zoneOf: (id) => groups.clusterMap.zoneOf(id),
+        isQuorum: (ids) => groups.isQuorum(ids),
+        send: (to, message) => this.network.peers.send(to, message),
+      },
+    });
+  }
+
+  #createRecallLimit(): RecallLimit {
+    return new RecallLimit(this.groups, {
+      reportOverdue: (sessions) => {
+        const { leader } = this.groups.coordination.raft;
+        if (leader === this.options.id) this.renewalGate.reportOverdue(leader, sessions, this.now());
+        else if (this.#members.features.supports(leader, RULES_V4))
+          this.network.peers.send(leader, { kind: 'overdue', sessions });
+      },
+      reclaim: (group, session, asBackup, done) => this.cache.host.reclaim(group, session, asBackup, done),
+    });
+  }
+
+  #createFiles(): NodeFiles {
+    const { groups } = this;
+    const { id: self, data, identity, files = FILE_SETTINGS } = this.options;
+    const settings = { directory: `${data}/files`, bootIds: identity.starts, ...files };
+    return new NodeFiles(this.env, settings, {
+      self,
+      isLowOnSpace: this.#isLowOnSpace,
+      nodes: () => [this.network.localAddress],
+      isPartitioned: (node) => this.#members.partitionError(node) !== null,
+      members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
+      quorumOf: (members) => groups.files.quorumOf(members),
+      allMembers: () => [...groups.clusterMap.members()].map(({ id }) => id),
+      metadata: () => (groups.coordination.suspended ? null : groups.files),
+      clusterTime: () => groups.coordination.machine.time,
+      hasLeader: () => groups.coordination.raft.leader !== '',
+      reportVersions: (upTo, missing, done) =>
+        this.cache.host.runCommand(FILE_HOLDS_OPERATION, encode([self, upTo, missing]), (result) =>
+          done(result === true),
+        ),
+    });
+  }
+
+  #createNetwork(input: NetworkInput): Network {
+    const { groups, handlers } = this;
+    return new Network(this.env, this.options, {
+      ...input,
+      audit: this.audit,
+      stop: this.fatal,
+      onLinkFailureChanged: this.notifyChanged,
+      saveIdentity: (identity, onSaved) =>
+        handlers.saveIdentity(identity, () => {
+          onSaved();
+          this.groupCommit.release();
+        }),
+      onRejection: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
+      onUnreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
+      onClockJump: () => {
+        groups.markAllDue();
+        this.notifyChanged();
+      },
+      onClientConnected: (client) => client.push(this.redirects.leadersMessage()),
+      authenticate: (secret, done) => {
+        logIn(groups, this.now(), secret, done);
+        this.wake();
+      },
+      wasRemoved: (id) => groups.clusterMap.member(id)?.state === 'removed',
+    });
+  }
+
+  #readEntryBatch(location: unknown, done: (bytes: Buffer) => void, onCompacted = () => {}): void {
+    this.log.read(location as LogLocation, (error, bytes) => {
+      if (error instanceof CompactedError) onCompacted();
+      else if (error !== null) this.fatal(error);
+      else done(bytes);
+    });
+  }
+}

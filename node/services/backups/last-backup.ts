@@ -1,0 +1,36 @@
+/** Stores the time at which the last complete backup finished. */
+import { encode } from '../../../protocol/encoding/codec.js';
+import { BACKUP_SERVICE } from '../../../protocol/schema/services/backups.js';
+import { type Handlers, type ResourceUsage, result, type Service } from '../../engine/service.js';
+import { numberRow } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { numberKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+
+const ROW_KEY = 0;
+
+export class LastBackup implements Service<typeof BACKUP_SERVICE> {
+  readonly declaration = BACKUP_SERVICE;
+  readonly #table: Table<number, number>;
+  readonly handlers: Handlers<typeof BACKUP_SERVICE> = {
+    'backup.done': ([clientTime], _command, { wall = 0 }) => {
+      // A client whose clock is ahead would hide missed backups from the alert, so its time is only a fallback.
+      const time = Math.min(Math.floor(wall) || clientTime, Number.MAX_SAFE_INTEGER);
+      this.#table.put(ROW_KEY, time);
+      return result(encode(time));
+    },
+  };
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('backups.last', numberKey, { ...numberRow, since: 5 });
+  }
+
+  /** Unix time in ms, or 0 if no backup was recorded. */
+  get time(): number {
+    return this.#table.get(ROW_KEY) ?? 0;
+  }
+
+  resourceUsage(): ResourceUsage {
+    return {};
+  }
+}

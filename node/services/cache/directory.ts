@@ -1,0 +1,217 @@
+/** A shard's coherence directory: its cache line rows and their indexes. `CoherenceService` decides the transitions. */
+
+import { numberRow } from '../../engine/tables/stored-table.js';
+import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import { KeyStore, type ValueStore } from './key-store.js';
+import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL, type WaitingRequest } from './rows.js';
+
+/** The session ID of the internal request that expires a value. */
+const NO_SESSION = 0;
+const BY_SESSION = tupleKey('number', 'string').compare;
+
+type SessionKeyIndex<V> = SortedIndex<readonly [session: number, key: string], V>;
+
+export class CoherenceDirectory {
+  readonly keys: KeyStore;
+  readonly lines: Table<string, LineRow>;
+  /**
+   * Owned keys whose record the backup replica has flushed -> that record's version. The backup replica may have
+   * dropped the record since, and an older record from the owner can still arrive.
+   */
+  readonly savedVersions: Table<string, number>;
+  readonly #holds: SessionKeyIndex<null> = createIndex(BY_SESSION);
+  /** (session, key) -> the number of that session's requests that wait for the key. */
+  readonly #waiters: SessionKeyIndex<number> = createIndex(BY_SESSION);
+  /** Orphaned cache lines, by the session of their backup replica. */
+  readonly #orphans: SessionKeyIndex<null> = createIndex(BY_SESSION);
+  /**
+   * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The
+   * times and their order are not stored and differ between replicas, so applying an entry must not depend on them.
+   */
+  readonly #recalledAt = new Map<number, Map<string, number>>();
+  /** The recalled holds, in an order that is the same on all replicas. */
+  readonly #recalled: SessionKeyIndex<null> = createIndex(BY_SESSION);
+  waitingBytes = 0;
+
+  constructor(tables: Tables, values: ValueStore) {
+    this.keys = new KeyStore(tables, values);
+    this.lines = tables.open('cache.lines', stringKey, LINE_ROW);
+    this.savedVersions = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
+  }
+
+  onRestored(time: number): void {
+    for (const [key, line] of this.lines.scan()) {
+      for (const hold of line.holds) {
+        this.#holds.put([hold.session, key], null);
+        if (hold.recall !== RECALL.none) this.#indexRecall(key, hold.session, time);
+      }
+      for (const request of line.waiting) this.#countRequest(key, request, 1);
+      if (line.isOrphaned) this.#orphans.put([line.backup, key], null);
+    }
+    this.keys.onRestored((key) => this.#isExpirySuspended(key));
+  }
+
+  get holdCount(): number {
+    return this.#holds.size;
+  }
+
+  get orphanCount(): number {
+    return this.#orphans.size;
+  }
+
+  keysHeldBy(session: number, count_max?: number): string[] {
+    return keysOf(this.#holds, session, count_max);
+  }
+
+  keysRecalledFrom(session: number, count_max: number): string[] {
+    return keysOf(this.#recalled, session, count_max);
+  }
+
+  /** Yields each session that has an outstanding recall, with the cluster time of its oldest recall in ms. */
+  *oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
+    for (const [session, times] of this.#recalledAt) yield [session, times.values().next().value ?? 0];
+  }
+
+  keysAwaitedBy(session: number): string[] {
+    return keysOf(this.#waiters, session);
+  }
+
+  orphansOf(session: number, count_max?: number): string[] {
+    return keysOf(this.#orphans, session, count_max);
+  }
+
+  get contendedKeys(): ReadonlySet<string> {
+    return new Set([...this.#waiters.scan()].map(([[, key]]) => key));
+  }
+
+  /** Yields the session of each backup replica that must recover an orphaned cache line, once. */
+  *recoveringBackups(): IterableIterator<number> {
+    let last = 0;
+    for (;;) {
+      const [next] = this.#orphans.scan([last + 1, '']);
+      if (next === undefined) return;
+      [[last]] = next;
+      yield last;
+    }
+  }
+
+  /** True if the shard must not expire the value: a cache owns the key, or cached copies are being recalled. */
+  #isExpirySuspended(key: string): boolean {
+    return (this.lines.get(key)?.owner ?? 0) > 0 || this.isExpiring(key);
+  }
+
+  /** True if the value has expired and its cached copies are being recalled. */
+  isExpiring(key: string): boolean {
+    return this.#waiters.get([NO_SESSION, key]) !== undefined;
+  }
+
+  /** Must be called after a key's value, owner or cache line changes. Updates whether the shard expires the value. */
+  updateExpiry(key: string): void {
+    if ((this.keys.find(key)?.expires ?? 0) > 0) this.keys.setExpirySuspended(key, this.#isExpirySuspended(key));
+  }
+
+  /** Appends the hold, so that a cache line's holds stay in order of grant. */
+  addHold(key: string, line: LineRow, hold: LineHold): void {
+    const others = holdsExcept(line, hold.session);
+    // Growing an array allocates 17 slots, and most cache lines have one hold.
+    line.holds = others.length === 0 ? [hold] : [...others, hold];
+    this.#holds.put([hold.session, key], null);
+    this.#clearRecall(key, hold.session);
+  }
+
+  /** Marks a hold as recalled. A stronger recall keeps the first one's time, so partial compliance gains no time. */
+  markRecalled(key: string, hold: LineHold, level: number, time: number): void {
+    if (hold.recall === RECALL.none) this.#indexRecall(key, hold.session, time);
+    hold.recall = level;
+  }
+
+  removeHold(key: string, line: LineRow, session: number): void {
+    line.holds = holdsExcept(line, session);
+    this.#holds.delete([session, key]);
+    this.#clearRecall(key, session);
+  }
+
+  markOrphaned(key: string, line: LineRow): void {
+    line.isOrphaned = true;
+    this.#orphans.put([line.backup, key], null);
+  }
+
+  clearOwner(key: string, line: LineRow): void {
+    if (line.isOrphaned) this.#orphans.delete([line.backup, key]);
+    const hold = holdOf(line, line.owner);
+    if (hold?.recall === RECALL.share) {
+      hold.recall = RECALL.none;
+      this.#clearRecall(key, hold.session);
+    }
+    line.owner = 0;
+    line.backup = 0;
+    line.isOrphaned = false;
+    this.savedVersions.delete(key);
+    this.updateExpiry(key);
+  }
+
+  enqueue(key: string, line: LineRow, request: WaitingRequest): void {
+    this.lines.touch(key);
+    line.waiting.push(request);
+    this.#countRequest(key, request, 1);
+  }
+
+  dequeue(key: string, line: LineRow): void {
+    const request = line.waiting.shift();
+    if (request !== undefined) this.#countRequest(key, request, -1);
+  }
+
+  /** Removes the matching waiting requests. Returns false if none matched. */
+  removeWaiters(key: string, line: LineRow, matches: (request: WaitingRequest) => boolean): boolean {
+    const removed = line.waiting.filter(matches);
+    if (removed.length === 0) return false;
+    this.lines.touch(key);
+    const remaining = line.waiting.filter((request) => !matches(request));
+    line.waiting.splice(0, line.waiting.length, ...remaining);
+    for (const request of removed) this.#countRequest(key, request, -1);
+    return true;
+  }
+
+  deleteIfUnused(key: string): void {
+    const line = this.lines.get(key);
+    if (line !== undefined) {
+      if (line.holds.length > 0 || line.waiting.length > 0) return;
+      this.lines.delete(key);
+    }
+    this.keys.deleteIfEmpty(key);
+  }
+
+  #indexRecall(key: string, session: number, time: number): void {
+    this.#recalledAt.set(session, (this.#recalledAt.get(session) ?? new Map()).set(key, time));
+    this.#recalled.put([session, key], null);
+  }
+
+  #clearRecall(key: string, session: number): void {
+    const times = this.#recalledAt.get(session);
+    if (!times?.delete(key)) return;
+    if (times.size === 0) this.#recalledAt.delete(session);
+    this.#recalled.delete([session, key]);
+  }
+
+  #countRequest(key: string, { session, body }: WaitingRequest, delta: 1 | -1): void {
+    const requests = (this.#waiters.get([session, key]) ?? 0) + delta;
+    if (requests === 0) this.#waiters.delete([session, key]);
+    else this.#waiters.put([session, key], requests);
+    this.waitingBytes += delta * body.length;
+  }
+}
+
+function holdsExcept({ holds }: LineRow, session: number): readonly LineHold[] {
+  return holds.filter((hold) => hold.session !== session);
+}
+
+function keysOf<V>(index: SessionKeyIndex<V>, session: number, count_max = Number.POSITIVE_INFINITY): string[] {
+  const keys: string[] = [];
+  for (const [[, key]] of index.scan([session, ''], [session + 1, ''])) {
+    if (keys.length >= count_max) break;
+    keys.push(key);
+  }
+  return keys;
+}

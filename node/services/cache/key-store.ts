@@ -1,0 +1,205 @@
+/** A shard's keys and values. Values are kept in a message store, so that they can be evicted from memory to disk. */
+
+import { ROWS_VERSION } from '../../engine/tables/row-store.js';
+import { numberRow } from '../../engine/tables/stored-table.js';
+import { earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import { CounterFloor, counterOf } from '../messages/message-ids.js';
+import { MessageStore } from '../messages/message-store.js';
+import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from './rows.js';
+
+export const VALUES_TABLE = 'cache.values';
+
+/** Values are appended. The store is compacted once its span of positions is this many times the number of values. */
+const SPAN_RATIO_MAX = 4;
+/** Shorter spans are not compacted. To compact, each write re-appends the oldest values, which frees their pages. */
+const COMPACTED_SPAN_MIN = 4096;
+const MOVES_PER_WRITE = 2;
+
+/** Key versions above this are renumbered. The rest of the range is for owning caches, which increment them locally. */
+const VERSION_MAX = 2 ** 52;
+/** Renumbered key versions start here, far above any version reached by incrementing, so that none is reused. */
+const RENUMBERED_FROM = 2 ** 51;
+
+export class ValueStore extends MessageStore {
+  override get version(): number {
+    return this.size === 0 ? ROWS_VERSION.oldest : 3;
+  }
+}
+
+export interface KeyUpdate {
+  readonly value: Buffer | null;
+  readonly version: number;
+  readonly expires: number;
+  readonly writers: LastWrites;
+}
+
+const EXPIRY_KEY = tupleKey('number', 'string');
+
+export class KeyStore {
+  readonly #table: SortedIndex<string, KeyRow>;
+  /** Counter number -> the highest version of the deleted keys that hash to this counter. */
+  readonly #deletedVersions: Table<number, number>;
+  readonly #floor: CounterFloor;
+  /** Has one row, `last`: the position of the most recently appended value. */
+  readonly #positions: Table<string, number>;
+  readonly #values: ValueStore;
+  /** (expiry time, key) of the values that the shard expires. Rebuilt for rows of a release that did not store it. */
+  readonly #expiring: SortedIndex<readonly [number, string], number> & { readonly hasStoredCount: boolean };
+
+  constructor(tables: Tables, values: ValueStore) {
+    this.#table = tables.openPaged('cache.keys', stringKey, KEY_ROW);
+    this.#expiring = tables.openPaged('cache.expiring', EXPIRY_KEY, numberRow, true);
+    this.#deletedVersions = tables.open('cache.versions', numberKey, VERSION_ROW);
+    this.#floor = new CounterFloor(tables);
+    this.#positions = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
+    this.#values = values;
+    tables.add(VALUES_TABLE, values);
+  }
+
+  /** `isExpirySuspended` returns true if the shard must not expire the key's value now. */
+  onRestored(isExpirySuspended: (key: string) => boolean): void {
+    if (this.#expiring.hasStoredCount) return;
+    for (const [key, { expires }] of this.#table.scan())
+      if (expires > 0 && !isExpirySuspended(key)) this.#expiring.put([expires, key], 0);
+  }
+
+  get size(): number {
+    return this.#table.size;
+  }
+
+  get bytes(): number {
+    return this.#values.bytes;
+  }
+
+  find(key: string): KeyRow | undefined {
+    return this.#table.get(key);
+  }
+
+  /** Yields the keys that are greater than `after` and at least `from`, with their rows, in order. */
+  *scanAfter(after: string, from: string): IterableIterator<[string, KeyRow]> {
+    for (const [key, entry] of this.#table.scan(after < from ? from : after)) if (key !== after) yield [key, entry];
+  }
+
+  /** Returns the key's version or, if it has no row, the highest version that it can have had. */
+  versionOf(key: string): number {
+    return this.#table.get(key)?.version ?? this.#deletedVersions.get(counterOf(key)) ?? this.#floor.value;
+  }
+
+  /** Returns null if the key has no value. The buffer is read-only, and valid only during the current log entry. */
+  valueOf(key: string, entry = this.#table.get(key)): Buffer | null {
+    const position = entry?.position ?? 0;
+    return position === 0 ? null : this.#valueAt(position);
+  }
+
+  /** Gives a key without a value a row while a cache holds its cache line, so that its version is not lost. */
+  ensureRow(key: string): void {
+    if (this.#table.get(key) !== undefined) return;
+    this.#table.put(key, { position: 0, version: this.versionOf(key), expires: 0, writers: NO_WRITERS });
+  }
+
+  write(key: string, { value, version, expires, writers }: KeyUpdate): void {
+    const previous = this.#table.get(key);
+    // Append before removing, because the new value can share memory with the old value.
+    const position = value === null ? 0 : this.#append(key, value);
+    this.#removeValue(key, previous);
+    this.#table.put(key, { position, version, expires, writers });
+    if (expires > 0) this.#expiring.put([expires, key], 0);
+    this.#compact();
+  }
+
+  /** Skips versions of a key that caches may have seen but that were lost, so that they are never reused. */
+  skipVersions(key: string, count: number): void {
+    const entry = this.#table.get(key);
+    if (entry !== undefined) this.#table.put(key, { ...entry, version: entry.version + count });
+  }
+
+  /**
+   * Lowers a key version that is too close to 2^53 to be incremented. Only a cache that wrote back a version which it
+   * had not counted up to can cause this. Rejecting writes instead would block all keys that share the counter.
+   */
+  renumber(key: string): void {
+    const previous = this.versionOf(key);
+    if (previous <= VERSION_MAX) return;
+    const version = RENUMBERED_FROM + (previous % (RENUMBERED_FROM / 2));
+    const entry = this.#table.get(key);
+    if (entry === undefined) this.#deletedVersions.put(counterOf(key), version);
+    else this.#table.put(key, { ...entry, version });
+  }
+
+  setExpirySuspended(key: string, isSuspended: boolean): void {
+    const expires = this.#table.get(key)?.expires ?? 0;
+    if (expires === 0) return;
+    if (isSuspended) this.#expiring.delete([expires, key]);
+    else this.#expiring.put([expires, key], 0);
+  }
+
+  /** Deletes the row of a key that has no value. Its version is kept in the shared counter. */
+  deleteIfEmpty(key: string): void {
+    const entry = this.#table.get(key);
+    if (entry === undefined || entry.position > 0) return;
+    this.#table.delete(key);
+    const counter = counterOf(key);
+    if (entry.version > (this.#deletedVersions.get(counter) ?? 0)) this.#deletedVersions.put(counter, entry.version);
+  }
+
+  nextToExpire(): readonly [date: number, key: string] | undefined {
+    const [key] = this.#expiring.first() ?? [];
+    return key;
+  }
+
+  get nextExpiry(): number {
+    return earliest(this.#expiring);
+  }
+
+  #append(key: string, value: Buffer): number {
+    const name = Buffer.from(key);
+    const body = Buffer.allocUnsafe(2 + name.length + value.length);
+    body.writeUInt16BE(name.length);
+    name.copy(body, 2);
+    value.copy(body, 2 + name.length);
+    return this.#appendBody(body);
+  }
+
+  #appendBody(body: Buffer): number {
+    const position = this.#lastPosition + 1;
+    this.#positions.put('last', position);
+    this.#values.getOrCreate('').append(position, body);
+    return position;
+  }
+
+  get #lastPosition(): number {
+    return this.#positions.get('last') ?? 0;
+  }
+
+  #valueAt(position: number): Buffer {
+    const body = this.#values.find('')?.findBody(position);
+    if (body === undefined) throw new Error(`the cache value at position ${position} is missing`);
+    return body.subarray(2 + body.readUInt16BE());
+  }
+
+  #removeValue(key: string, entry: KeyRow | undefined): void {
+    if (entry === undefined) return;
+    if (entry.expires > 0) this.#expiring.delete([entry.expires, key]);
+    if (entry.position > 0) this.#values.find('')?.remove(entry.position);
+  }
+
+  /** Re-appends the oldest values if the store has large gaps. Depends only on state that is equal on all replicas. */
+  #compact(): void {
+    const backlog = this.#values.find('');
+    for (let i = 0; i < MOVES_PER_WRITE; i++) {
+      const first = backlog?.firstReady();
+      if (backlog === undefined || first === undefined) return;
+      if (this.#lastPosition - first.id < Math.max(COMPACTED_SPAN_MIN, SPAN_RATIO_MAX * backlog.size)) return;
+      const body = Buffer.from(first.body);
+      const key = body.toString('utf8', 2, 2 + body.readUInt16BE());
+      const entry = this.#table.get(key);
+      if (entry?.position !== first.id)
+        throw new Error(`the cache value at position ${first.id} does not belong to its key`);
+      const position = this.#appendBody(body);
+      backlog.remove(first.id);
+      this.#table.put(key, { ...entry, position });
+    }
+  }
+}

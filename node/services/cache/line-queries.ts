@@ -1,0 +1,117 @@
+/** Read-only queries on a shard's cache lines: outstanding recalls for caches, and listings for users. */
+import { encode } from '../../../protocol/encoding/codec.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/schema/services/cache.js';
+import { NULL_VALUE } from '../../engine/fast-codec.js';
+import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
+import { ListingScope } from '../../engine/listing-scope.js';
+import { ResponsePage } from '../../engine/paging.js';
+import { RULES_V4 } from '../../engine/rules.js';
+import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
+import type { CoherenceDirectory } from './directory.js';
+import { decodeLineRequest, isConflicting, stateAfterRecall } from './line-request.js';
+import { holdOf, type LineRow, RECALL } from './rows.js';
+
+export class CacheLineQueries {
+  readonly #directory: CoherenceDirectory;
+
+  constructor(directory: CoherenceDirectory) {
+    this.#directory = directory;
+  }
+
+  watchRecalls(session: number): Outcome {
+    const { recalls, orphans } = this.noticesOf(session);
+    return result(encode([recalls.slice(0, LIMITS.recalls_max), orphans.slice(0, LIMITS.recalls_max)]));
+  }
+
+  noticesOf(session: number): CacheNotices {
+    const recalls: CacheNotices['recalls'][number][] = [];
+    for (const key of this.#directory.keysHeldBy(session)) {
+      const line = this.#directory.lines.get(key);
+      const hold = line && holdOf(line, session);
+      if (hold !== undefined && hold.recall !== RECALL.none && line?.isOrphaned === false)
+        recalls.push([key, hold.grant, stateAfterRecall(hold.recall)]);
+    }
+    const orphans = this.#directory
+      .orphansOf(session)
+      .map((key) => [this.#directory.lines.get(key)?.owner ?? 0, key] as const);
+    return { recalls, orphans };
+  }
+
+  /** Yields, for each contended cache line, the conflicting caches and the number of requests that wait for them. */
+  *blockedRequests(): IterableIterator<readonly [session: number, requests: number]> {
+    for (const key of this.#directory.contendedKeys) {
+      const line = this.#directory.lines.get(key);
+      const [first] = line?.waiting ?? [];
+      if (line === undefined || first === undefined) continue;
+      const request = decodeLineRequest(first);
+      for (const { session } of line.holds)
+        if (request !== undefined && isConflicting(line, session, first.session, request))
+          yield [session, line.waiting.length];
+    }
+  }
+
+  describeLine(key: string, date: number): Outcome {
+    if (!KEY_NAMING.isValid(key)) return rejection('INVALID', KEY_NAMING.rule);
+    const entry = this.#directory.keys.find(key);
+    const line = this.#directory.lines.get(key);
+    if (entry === undefined && line === undefined) return result(NULL_VALUE);
+    const { owner = 0, backup = 0, waiting = [] } = line ?? {};
+    const expires = entry?.expires ?? 0;
+    const sharers =
+      owner > 0
+        ? []
+        : (line?.holds ?? []).map(({ session }) => session).slice(0, CACHE_SERVICE.limits.sharers_max.value);
+    const bytes = this.#directory.keys.valueOf(key)?.length ?? 0;
+    const ttl_ms = expires === 0 ? 0 : Math.max(1, expires - date);
+    const version = clampVersion(this.#directory.keys.versionOf(key));
+    return result(encode([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]));
+  }
+
+  listLines([glob, after, limit]: ArgumentOf<'line.list'>, scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
+    for (const [key, { version }] of this.#scanKeys(scope, literalPrefixOf(glob), after)) {
+      if (page.isFull) break;
+      if (glob !== '' && !matchesGlob(key, glob)) continue;
+      const line = this.#directory.lines.get(key);
+      const { owner = 0, waiting = [] } = line ?? {};
+      page.add([
+        key,
+        clampVersion(version),
+        ownershipOf(line),
+        owner,
+        owner > 0 ? 0 : (line?.holds.length ?? 0),
+        waiting.length,
+      ]);
+    }
+    return result(encode(page.rows));
+  }
+
+  listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
+    for (const [key, { position, expires }] of this.#scanKeys(scope, prefix, after)) {
+      if (page.isFull) break;
+      const isOwned = (this.#directory.lines.get(key)?.owner ?? 0) > 0;
+      // An expired value stays in its row until a log entry removes it, and one entry removes at most 1,000 values.
+      const hasExpired = now.rules >= RULES_V4 && expires > 0 && expires <= now.date;
+      page.add([key, isOwned ? null : position > 0 && !hasExpired]);
+    }
+    return result(encode(page.rows));
+  }
+
+  #scanKeys(scope: ListingScope, prefix: string, after: string) {
+    return scope.rows((from) => this.#directory.keys.scanAfter(after, from), prefix, after);
+  }
+}
+
+/** Rows that release 0.2.0 wrote can hold a version above 2^53 - 1, which clients reject. */
+function clampVersion(version: number): number {
+  return Math.min(version, Number.MAX_SAFE_INTEGER);
+}
+
+function ownershipOf(line: LineRow | undefined): number {
+  if (line === undefined || line.holds.length === 0) return LINE_OWNERSHIP.free;
+  if (line.owner === 0) return LINE_OWNERSHIP.shared;
+  return line.isOrphaned ? LINE_OWNERSHIP.orphan : LINE_OWNERSHIP.owned;
+}

@@ -1,0 +1,507 @@
+/**
+ * The names and versions of files. Contents are stored outside the Raft log; this service records which nodes have
+ * them. Each change is one atomic log entry, and the contents of every visible version are on a quorum of members.
+ */
+
+import { encode } from '../../../protocol/encoding/codec.js';
+import { findPathProblem } from '../../../protocol/schema/file-path.js';
+import type { RecentFile } from '../../../protocol/schema/node-state.js';
+import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import {
+  fileQuorumOf,
+  isFileQuorum,
+  NO_ZONES,
+  REPLICAS_DEFAULT,
+  type ZoneLookup,
+} from '../../../protocol/schema/primitives/replication.js';
+import { expectedVersion, FILE_SERVICE } from '../../../protocol/schema/services/files.js';
+import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
+import { ListingScope } from '../../engine/listing-scope.js';
+import { ResponsePage } from '../../engine/paging.js';
+import {
+  type Handlers,
+  type Outcome,
+  type Position,
+  type ResourceUsage,
+  rejection,
+  result,
+  type Service,
+} from '../../engine/service.js';
+import { numberRow } from '../../engine/tables/stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { compareNumbers, numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import type { Member } from '../cluster/members.js';
+import {
+  CONTENTS_REPORT_ROW,
+  type ContentsReport,
+  DESCRIPTION_ROW,
+  FILE_ROW,
+  type FileDescription,
+  type FileRow,
+  hashToBuffer,
+  hashToString,
+  type VersionRow,
+} from './rows.js';
+
+export interface FileLimits {
+  readonly files_max: number;
+  readonly versions_max: number;
+  /** Maximum number of file versions that have a content type or metadata. */
+  readonly described_max: number;
+  /** How long a deleted file can be restored, including cluster downtime. */
+  readonly removed_ms: number;
+  /** Maximum cluster time between the upload of a file's contents and its `file.put`. */
+  readonly staged_ms: number;
+}
+
+export const FILE_LIMITS: FileLimits = {
+  files_max: FILE_SERVICE.limits.files_max.value,
+  versions_max: FILE_SERVICE.limits.versions_max.value,
+  described_max: FILE_SERVICE.limits.described_max.value,
+  removed_ms: 86_400_000,
+  staged_ms: FILE_SERVICE.limits.staged_ms_max.value,
+};
+
+/** A `file.list` page ends after this many bytes of paths and node IDs. Fenced reads in old logs depend on it. */
+const LIST_BYTES_MAX = 700_000;
+/** The longest time without a log entry, as a fraction of the time limit for committing an upload. */
+const IDLE_FRACTION = 1 / 4;
+/** Maximum number of deleted files that are purged per log entry. The rest are purged with the next entry. */
+const PURGES_PER_ENTRY_MAX = 1000;
+
+/** The dashboard shows up to this many files, which are taken from the last `RECENT_CHANGES_MAX` changes. */
+const RECENT_FILES_MAX = 8;
+const RECENT_CHANGES_MAX = 64;
+
+const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
+const NO_DESCRIPTION: FileDescription = ['', []];
+const LAST_CHANGE_KEY = 'last';
+
+const BY_PURGE_TIME = tupleKey('number', 'string').compare;
+
+/** Called for each file version that is permanently deleted, so that its contents can be freed. */
+export type OnVersionDeleted = (version: VersionRow) => void;
+
+/** The part of the cluster map that determines where the copies of a file must be. */
+export interface ReplicationPolicy {
+  readonly replicas: number;
+  readonly zoneOf: ZoneLookup;
+}
+
+/** The copies that a file needs before it is committed. */
+export interface CopyQuorum {
+  readonly nodes: number;
+  /** The number of zones that the nodes must span, or 1 if zones do not matter. */
+  readonly zones: number;
+  isMetBy(holders: readonly string[]): boolean;
+}
+
+export class FileService implements Service<typeof FILE_SERVICE> {
+  readonly declaration = FILE_SERVICE;
+  readonly #rows: Table<string, FileRow>;
+  /** Has one row, `last`: the number of the last change to any file. */
+  readonly #changes: Table<string, number>;
+  /** Node ID -> the node's last report of which file versions it has on disk. */
+  readonly #reports: Table<string, ContentsReport>;
+  /** Version number -> content type and metadata, for the versions that have any. */
+  readonly #descriptions: Table<number, FileDescription>;
+  // The next three fields are derived from the rows.
+  readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
+  /** (wall-clock time at which it is purged, path) of each deleted file. */
+  readonly #purgeQueue: SortedIndex<readonly [number, string], null> = createIndex(BY_PURGE_TIME);
+  #chunkCount = 0;
+  readonly #members: () => Iterable<Member>;
+  readonly #limits: FileLimits;
+  readonly #onVersionDeleted: OnVersionDeleted;
+  readonly #replication: ReplicationPolicy;
+  readonly handlers: Handlers<typeof FILE_SERVICE> = {
+    'file.put': (argument, _command, at) => {
+      const [, , , , , , , condition] = argument;
+      return this.#put(argument, at, this.#descriptionOf(expectedVersion(condition) ?? 0));
+    },
+    'file.describe': ([argument, description], _command, at) => this.#put(argument, at, description),
+    'file.remove': (argument, _command, at) => this.#remove(argument, at),
+    'file.move': (argument, _command, at) => this.#move(argument, at),
+    'file.revert': (argument, _command, at) => this.#revert(argument, at),
+    'file.holds': (argument) => this.#recordReport(argument),
+    'file.find': (argument, _request, { date }) => result(encode(this.#find(argument, date) ?? null)),
+    'file.look': (argument, _request, { date }) => {
+      const found = this.#find(argument, date);
+      const [number] = found ?? [];
+      return result(encode(number === undefined ? null : [found, this.#descriptionOf(number)]));
+    },
+    'file.list': (argument, _request, { date }) => this.#list(argument, date),
+    'file.list_scoped': ([patterns, argument], _request, { date }) =>
+      this.#list(argument, date, new ListingScope(patterns)),
+    'file.versions': (argument, _request, { date }) => this.#listVersions(argument, date),
+  };
+
+  /** `members` returns the current members, including those that are leaving. */
+  constructor(
+    tables: Tables,
+    members: () => Iterable<Member>,
+    limits: FileLimits = FILE_LIMITS,
+    onVersionDeleted: OnVersionDeleted = () => {},
+    replication: ReplicationPolicy = { replicas: REPLICAS_DEFAULT, zoneOf: NO_ZONES },
+  ) {
+    this.#replication = replication;
+    const since = 3;
+    this.#rows = tables.open('files', stringKey, FILE_ROW);
+    this.#changes = tables.open('files.changes', stringKey, { ...numberRow, since });
+    this.#reports = tables.open('files.holders', stringKey, CONTENTS_REPORT_ROW);
+    this.#descriptions = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
+    this.#members = members;
+    this.#limits = limits;
+    this.#onVersionDeleted = onVersionDeleted;
+  }
+
+  onRestored(): void {
+    for (const [path, { versions, removed, removedAt }] of this.#rows.scan()) {
+      for (const version of versions) this.#indexVersion(path, version);
+      if (removed > 0) this.#purgeQueue.put([removedAt + this.#limits.removed_ms, path], null);
+    }
+  }
+
+  // ---- queries for the chunk storage of nodes
+
+  /** Total number of chunks in all file versions. A chunk that several versions share counts once for each. */
+  get totalChunks(): number {
+    return this.#chunkCount;
+  }
+
+  get lastChange(): number {
+    return this.#changes.get(LAST_CHANGE_KEY) ?? 0;
+  }
+
+  /** Yields the retained file versions whose numbers are greater than `number`, oldest first. */
+  *versionsAfter(number: number): IterableIterator<VersionRow> {
+    for (const [next] of this.#pathByVersion.scan(number + 1)) {
+      const version = this.findVersion(next);
+      if (version !== undefined) yield version;
+    }
+  }
+
+  findVersion(number: number): VersionRow | undefined {
+    return this.#rows.get(this.#pathByVersion.get(number) ?? '')?.versions.find((version) => version.number === number);
+  }
+
+  /** Returns the next file in path order, including deleted files that can still be restored. */
+  fileAfter(after: string): [path: string, file: FileRow] | undefined {
+    for (const [path, file] of this.#rows.scan(after)) if (path !== after) return [path, file];
+    return undefined;
+  }
+
+  /** Returns the newest version of a file, or undefined if the file does not exist or was deleted. */
+  newest(path: string): VersionRow | undefined {
+    return this.#findExisting(path)?.versions[0];
+  }
+
+  /** Returns the retained versions of a file, even of a deleted file that can still be restored. */
+  versionsOf(path: string): readonly VersionRow[] | undefined {
+    return this.#rows.get(path)?.versions;
+  }
+
+  reportOf(node: string): ContentsReport | undefined {
+    return this.#reports.get(node);
+  }
+
+  /** True if the node is known to have the complete contents of the file version. */
+  hasContents(node: string, { number, nodes }: VersionRow): boolean {
+    const report = this.#reports.get(node);
+    if (report !== undefined && number <= report.upTo) return !report.missing.has(number);
+    return nodes.split(' ').includes(node);
+  }
+
+  nodesWith(version: VersionRow): string[] {
+    const nodes: string[] = [];
+    for (const { id } of this.#members()) if (this.hasContents(id, version)) nodes.push(id);
+    return nodes;
+  }
+
+  /** Without zones this is a majority of `members`, as in release 0.2.0. Zones exist only from `RULES_V4` on. */
+  quorumOf(members: readonly string[]): CopyQuorum {
+    const { replicas, zoneOf } = this.#replication;
+    const quorum = fileQuorumOf(members, zoneOf, replicas);
+    const zones = members.some((id) => zoneOf(id) !== '') ? quorum.domains : 1;
+    return { nodes: quorum.nodes, zones, isMetBy: (holders) => isFileQuorum(holders, zoneOf, quorum) };
+  }
+
+  recentFiles(): RecentFile[] {
+    const files: RecentFile[] = [];
+    const { lastChange } = this;
+    for (
+      let number = lastChange;
+      number > Math.max(0, lastChange - RECENT_CHANGES_MAX) && files.length < RECENT_FILES_MAX;
+      number--
+    ) {
+      const path = this.#pathByVersion.get(number);
+      const newest = path === undefined ? undefined : this.newest(path);
+      if (path === undefined || newest?.number !== number) continue;
+      const on = this.nodesWith(newest);
+      files.push({ path, version: number, size: newest.size, on, missing: this.#membersExcept(on) });
+    }
+    return files;
+  }
+
+  // ---- commands
+
+  #put(argument: ArgumentOf<'file.put'>, at: Position, description: FileDescription): Outcome {
+    const [path, root, size, sha256, hashState, staged_at, nodes, condition] = argument;
+    const rejected = this.#checkWritable(path, condition);
+    if (rejected !== undefined) return rejected;
+    if (size > FILE_SERVICE.limits.file_bytes_max.value)
+      return rejection(
+        'TOO_BIG',
+        `${path} is too large: ${size} bytes (maximum: ${FILE_SERVICE.limits.file_bytes_max.value})`,
+      );
+    const isMultiChunk = size > CHUNK_BYTES;
+    if (isMultiChunk && sha256 === null)
+      return rejectInvalid('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
+    if (staged_at > at.time || at.time - staged_at > this.#limits.staged_ms)
+      return rejection('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
+    const memberIds = [...this.#members()].filter(({ state }) => state === 'member').map(({ id }) => id);
+    const staged = memberIds.filter((id) => nodes.includes(id));
+    if (!this.quorumOf(memberIds).isMetBy(staged))
+      return rejection(
+        'RESTAGE',
+        `the contents of ${path} are on only ${staged.length} of ${memberIds.length} members: upload the file again`,
+      );
+    const { described_max } = this.#limits;
+    if (hasDescription(description) && this.#descriptions.size >= described_max)
+      return rejection('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
+    const number = this.#nextChangeNumber();
+    this.#setDescription(number, description);
+    return this.#addVersion(path, {
+      number,
+      size,
+      createdAt: at.date,
+      nodes: staged.join(' '),
+      root: hashToString(root),
+      sha256: isMultiChunk && sha256 !== null ? hashToString(sha256) : '',
+      hashState: isMultiChunk && hashState !== null ? hashToString(hashState) : '',
+    });
+  }
+
+  #remove([path, condition]: ArgumentOf<'file.remove'>, at: Position): Outcome {
+    const row = this.#findExisting(path);
+    if (row === undefined) return rejectMissingFile(path);
+    return this.#checkCondition(path, condition) ?? versionResult(this.#markDeleted(path, row, at));
+  }
+
+  #move([from, to, condition]: ArgumentOf<'file.move'>, at: Position): Outcome {
+    const row = this.#findExisting(from);
+    const [newest] = row?.versions ?? [];
+    if (row === undefined || newest === undefined) return rejectMissingFile(from);
+    if (from === to) return rejectInvalid(`cannot move ${from} to the same path`);
+    const rejected = this.#checkWritable(to, condition);
+    if (rejected !== undefined) return rejected;
+    this.#markDeleted(from, row, at);
+    return this.#addVersion(to, this.#copyVersion(newest, at));
+  }
+
+  #revert([path, number]: ArgumentOf<'file.revert'>, at: Position): Outcome {
+    const row = this.#rows.get(path);
+    const target = row?.versions.find((version) => version.number === number);
+    if (target === undefined)
+      return rejection('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
+        path,
+        number,
+      });
+    return this.#addVersion(path, this.#copyVersion(target, at));
+  }
+
+  #recordReport([node, upTo, missing]: ArgumentOf<'file.holds'>): Outcome {
+    const members = new Set([...this.#members()].map(({ id }) => id));
+    for (const [id] of [...this.#reports.scan()]) if (!members.has(id)) this.#reports.delete(id);
+    if (!members.has(node) || upTo > this.lastChange) return result(FALSE_VALUE);
+    this.#reports.put(node, { upTo, missing: new Set(missing) });
+    return result(TRUE_VALUE);
+  }
+
+  /** Returns a rejection, or undefined if the path can be written. */
+  #checkWritable(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+    const problem = findPathProblem(path);
+    if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
+    const conflict = this.#checkCondition(path, condition);
+    if (conflict !== undefined) return conflict;
+    const { files_max } = this.#limits;
+    if (this.#rows.size < files_max || this.#rows.get(path) !== undefined) return undefined;
+    return rejection(
+      'FILE_LIMIT',
+      `file limit reached (${files_max} per cluster): delete files that are no longer needed`,
+    );
+  }
+
+  #checkCondition(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+    const current = this.newest(path)?.number ?? 0;
+    if ((expectedVersion(condition) ?? current) === current) return undefined;
+    const message =
+      current === 0
+        ? `file ${path} does not exist`
+        : `${path} does not have the expected version (current version: ${current})`;
+    return rejection('CONFLICT', message, { version: current });
+  }
+
+  #addVersion(path: string, newest: VersionRow): Outcome {
+    const previous = this.#rows.get(path);
+    const { versions_max, removed_ms } = this.#limits;
+    const versions = [newest, ...(previous?.versions ?? [])];
+    const dropped = versions.splice(versions_max);
+    if (previous !== undefined && previous.removed > 0)
+      this.#purgeQueue.delete([previous.removedAt + removed_ms, path]);
+    this.#rows.put(path, { versions, removed: 0, removedAt: 0 });
+    this.#indexVersion(path, newest);
+    this.#deleteVersions(dropped);
+    return versionResult(newest.number);
+  }
+
+  /** Deletes a file, but retains its versions for `removed_ms`. Returns the change number of the deletion. */
+  #markDeleted(path: string, row: FileRow, { date }: Position): number {
+    const removed = this.#nextChangeNumber();
+    this.#rows.put(path, { ...row, removed, removedAt: date });
+    this.#purgeQueue.put([date + this.#limits.removed_ms, path], null);
+    return removed;
+  }
+
+  /** Creates a new file version with the same contents and description. */
+  #copyVersion(version: VersionRow, { date: createdAt }: Position): VersionRow {
+    const number = this.#nextChangeNumber();
+    this.#setDescription(number, this.#descriptionOf(version.number));
+    return { ...version, number, createdAt, nodes: this.nodesWith(version).join(' ') };
+  }
+
+  #descriptionOf(number: number): FileDescription {
+    return this.#descriptions.size === 0 ? NO_DESCRIPTION : (this.#descriptions.get(number) ?? NO_DESCRIPTION);
+  }
+
+  #setDescription(number: number, description: FileDescription): void {
+    if (hasDescription(description)) this.#descriptions.put(number, description);
+  }
+
+  #indexVersion(path: string, { number, size }: VersionRow): void {
+    this.#pathByVersion.put(number, path);
+    this.#chunkCount += countChunks(size);
+  }
+
+  #deleteVersions(versions: readonly VersionRow[]): void {
+    for (const version of versions) {
+      this.#pathByVersion.delete(version.number);
+      if (this.#descriptions.size > 0) this.#descriptions.delete(version.number);
+      this.#chunkCount -= countChunks(version.size);
+      this.#onVersionDeleted(version);
+    }
+  }
+
+  #nextChangeNumber(): number {
+    const number = this.lastChange + 1;
+    this.#changes.put(LAST_CHANGE_KEY, number);
+    return number;
+  }
+
+  #findExisting(path: string): FileRow | undefined {
+    const row = this.#rows.get(path);
+    return row === undefined || row.removed > 0 ? undefined : row;
+  }
+
+  // ---- reads
+
+  #find([path, number]: ArgumentOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
+    const row = number === 0 ? this.#findExisting(path) : this.#rows.get(path);
+    const found = number === 0 ? row?.versions[0] : row?.versions.find((version) => version.number === number);
+    if (found === undefined) return undefined;
+    const { size, root, hashState } = found;
+    const nodes = this.nodesWith(found);
+    const state = hashState === '' ? null : hashToBuffer(hashState);
+    const age_ms = ageOf(found.createdAt, now);
+    return [found.number, hashToBuffer(root), size, sha256Of(found), state, age_ms, nodes, this.#membersExcept(nodes)];
+  }
+
+  #membersExcept(nodes: readonly string[]): string[] {
+    return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
+  }
+
+  #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
+    let bytes = 0;
+    for (const [path, { versions, removed }] of scope.rows((from) => this.#rows.scan(from), prefix, after)) {
+      if (page.isFull || bytes > LIST_BYTES_MAX) break;
+      const [newest] = versions;
+      if (removed > 0 || newest === undefined) continue;
+      const nodes = this.nodesWith(newest);
+      page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, now), nodes]);
+      bytes += Buffer.byteLength(path) + nodes.join(' ').length;
+    }
+    return result(encode(page.rows));
+  }
+
+  #listVersions([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
+    const { versions, removed, removedAt } = this.#rows.get(path) ?? { versions: [], removed: 0, removedAt: 0 };
+    const rows: unknown[] = versions.map((version) => [
+      version.number,
+      version.size,
+      sha256Of(version),
+      ageOf(version.createdAt, now),
+    ]);
+    if (removed > 0) rows.unshift([removed, 0, null, ageOf(removedAt, now)]);
+    return result(encode(rows));
+  }
+
+  // ---- timed work
+
+  advance({ date }: Position): void {
+    for (let i = 0; i < PURGES_PER_ENTRY_MAX; i++) {
+      const [next] = this.#purgeQueue.first() ?? [];
+      if (next === undefined) return;
+      const [due, path] = next;
+      if (due > date) return;
+      this.#purgeQueue.delete(next);
+      const versions = this.#rows.get(path)?.versions ?? [];
+      this.#rows.delete(path);
+      this.#deleteVersions(versions);
+    }
+  }
+
+  /** Nodes stamp uploaded chunks with the last entry's time, so after a long idle period new chunks would look old. */
+  get idle_ms_max(): number {
+    return this.#limits.staged_ms * IDLE_FRACTION;
+  }
+
+  dateDeadline(): number {
+    return earliest(this.#purgeQueue);
+  }
+
+  resourceUsage(): ResourceUsage {
+    return { files: { held: this.#rows.size, limit: this.#limits.files_max } };
+  }
+}
+
+/** Returns the number of chunks of a file, including the index chunk of a file that has several. */
+function countChunks(size: number): number {
+  const chunks = Math.ceil(size / CHUNK_BYTES);
+  return chunks > 1 ? chunks + 1 : chunks;
+}
+
+function sha256Of({ sha256, root }: VersionRow): Buffer {
+  return hashToBuffer(sha256 === '' ? root : sha256);
+}
+
+function hasDescription([type, metadata]: FileDescription): boolean {
+  return type !== '' || metadata.length > 0;
+}
+
+function ageOf(time: number, now: number): number {
+  return Math.max(0, now - time);
+}
+
+function versionResult(number: number): Outcome {
+  return result(encode([number]));
+}
+
+function rejectInvalid(message: string): Outcome {
+  return rejection('INVALID', message);
+}
+
+function rejectMissingFile(path: string): Outcome {
+  return rejection('NO_SUCH_FILE', `file ${path} does not exist`, { path });
+}

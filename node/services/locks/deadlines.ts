@@ -1,0 +1,68 @@
+/** Indexes the deadlines of the lock service by cluster time: hold expiries, lock delays and request timeouts. */
+
+import { createIndex, earliest, type SortedIndex } from '../../engine/tables/table.js';
+import { comparePairs, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Hold, Lock, LockRequest } from './model.js';
+
+export type LockDeadline =
+  | { readonly kind: 'end'; readonly hold: Hold }
+  | { readonly kind: 'delay'; readonly lock: Lock }
+  | { readonly kind: 'request_timeout'; readonly request: LockRequest };
+
+type ExpiryKey = readonly [time: number, session: number, owner: number, lock: string];
+type DelayKey = readonly [time: number, lock: string];
+type TimeoutKey = readonly [time: number, logIndex: number];
+
+const expiryKey = tupleKey('number', 'number', 'number', 'string');
+const delayKey = tupleKey('number', 'string');
+
+export class LockDeadlines {
+  readonly #holdExpiries: SortedIndex<ExpiryKey, Hold> = createIndex(expiryKey.compare);
+  readonly #delays: SortedIndex<DelayKey, Lock> = createIndex(delayKey.compare);
+  readonly #requestTimeouts: SortedIndex<TimeoutKey, LockRequest> = createIndex(comparePairs);
+
+  addExpiry(hold: Hold): void {
+    if (hold.expiresAt > 0) this.#holdExpiries.put(expiryKeyOf(hold), hold);
+  }
+
+  removeExpiry(hold: Hold): void {
+    if (hold.expiresAt > 0) this.#holdExpiries.delete(expiryKeyOf(hold));
+  }
+
+  addDelay(lock: Lock): void {
+    if (lock.delayUntil > 0) this.#delays.put([lock.delayUntil, lock.name], lock);
+  }
+
+  removeDelay(lock: Lock): void {
+    if (lock.delayUntil > 0) this.#delays.delete([lock.delayUntil, lock.name]);
+  }
+
+  addTimeout(request: LockRequest): void {
+    this.#requestTimeouts.put([request.deadline, request.logIndex], request);
+  }
+
+  removeTimeout(request: LockRequest): void {
+    this.#requestTimeouts.delete([request.deadline, request.logIndex]);
+  }
+
+  /** The earliest deadline in ms of cluster time, or Infinity if there is none. */
+  nextTime(): number {
+    return Math.min(earliest(this.#holdExpiries), earliest(this.#delays), earliest(this.#requestTimeouts));
+  }
+
+  /** Returns the earliest deadline at or before `time`. On a tie, holds expire first, then delays, then requests. */
+  firstDue(time: number): LockDeadline | undefined {
+    const earliestTime = this.nextTime();
+    if (earliestTime > time) return undefined;
+    const [, hold] = this.#holdExpiries.first() ?? [];
+    if (hold !== undefined && earliest(this.#holdExpiries) === earliestTime) return { kind: 'end', hold };
+    const [, lock] = this.#delays.first() ?? [];
+    if (lock !== undefined && earliest(this.#delays) === earliestTime) return { kind: 'delay', lock };
+    const [, request] = this.#requestTimeouts.first() ?? [];
+    return request && { kind: 'request_timeout', request };
+  }
+}
+
+function expiryKeyOf({ expiresAt, owner, lock }: Hold): ExpiryKey {
+  return [expiresAt, owner.session, owner.number, lock.name];
+}

@@ -1,0 +1,215 @@
+/** The rules for granting and ending lock holds, and for serving the wait queues afterwards. */
+import {
+  type Effects,
+  type Outcome,
+  PENDING,
+  type Position,
+  result,
+  TOO_MANY_UNCONFIRMED,
+} from '../../engine/service.js';
+import type { LockCounts } from './counts.js';
+import {
+  findHold,
+  type Hold,
+  hasConflictingHold,
+  isConversion,
+  type Lock,
+  type LockRequest,
+  type RequestItem,
+} from './model.js';
+import { EXCLUSIVE, type Mode } from './modes.js';
+import type { LockRejections } from './rejections.js';
+import type { LockState } from './state.js';
+import type { LockWaitQueue } from './wait-queue.js';
+import { encodeGrant, encodeGrants } from './wire.js';
+
+/** The position of the log entry being applied, and the side effects that are available to it. */
+export interface ApplyContext {
+  readonly at: Position;
+  readonly effects: Effects;
+}
+
+export class GrantRules {
+  readonly state: LockState;
+  readonly #counts: LockCounts;
+  readonly #rejections: LockRejections;
+  /** Locks whose wait queues must be rechecked because a hold has ended or a request has been removed. */
+  #locksToServe: Lock[] = [];
+  /** The request of the command being applied, while `wait` runs. Its outcome is returned instead of settled. */
+  #currentRequest: LockRequest | undefined;
+  #currentOutcome: Outcome = PENDING;
+
+  constructor(state: LockState, counts: LockCounts, rejections: LockRejections) {
+    this.state = state;
+    this.#counts = counts;
+    this.#rejections = rejections;
+  }
+
+  canGrant({ items }: LockRequest): boolean {
+    for (const item of items) if (!canGrantItem(item)) return false;
+    return true;
+  }
+
+  /** Grants all locks of a request, and returns the response to its command. */
+  grant(request: LockRequest, { at }: ApplyContext): Outcome {
+    for (const item of request.items) this.#grantItem(item, at);
+    const [first] = request.items;
+    if (request.kind === 'convert' && first !== undefined) return result(encodeGrant(first.lock, heldModeOf(first)));
+    return result(encodeGrants(request.items, heldModeOf));
+  }
+
+  /** Enqueues the current command's request, then calls `breakDeadlocks`, which can fail or grant it immediately. */
+  wait(request: LockRequest, breakDeadlocks: () => void): Outcome {
+    this.state.enqueue(request);
+    this.#currentRequest = request;
+    this.#currentOutcome = PENDING;
+    breakDeadlocks();
+    this.#currentRequest = undefined;
+    return this.#currentOutcome;
+  }
+
+  /** Removes a lock request from its wait queues and responds to it with `outcome`. */
+  fail(request: LockRequest, outcome: Outcome, context: ApplyContext): void {
+    this.removeRequest(request, context.at.time);
+    this.#respond(request, outcome, context);
+  }
+
+  removeRequest(request: LockRequest, time: number): void {
+    this.state.dequeue(request);
+    this.#counts.recordWait(request, time);
+    for (const { lock } of request.items) this.#markForServing(lock);
+  }
+
+  /**
+   * Ends a hold, and fails the owner's requests that rely on it, because an upgrade guarantees an uninterrupted hold.
+   *
+   * A hold can end in the log entry that granted it, for example if the grant came from a deadline that passed before
+   * the entry's command. A token is the index of its entry, so a second grant in that entry could not raise the token.
+   * The lock therefore gets a delay of 1 ms of cluster time, which defers the next grant to a later entry.
+   */
+  endHold(hold: Hold, context: ApplyContext): void {
+    const { lock, owner } = hold;
+    const { index, time } = context.at;
+    const isTokenFromThisEntry = lock.token === index;
+    this.state.removeHold(hold);
+    this.#counts.recordHold(hold, time);
+    if (isTokenFromThisEntry) this.state.setDelay(lock, Math.max(lock.delayUntil, time + 1));
+    else if (hold.mode === EXCLUSIVE) this.state.renewToken(lock, index);
+    this.#markForServing(lock);
+    for (const request of owner.requests) {
+      if (request.items.some((item) => item.lock === lock && (item.alreadyHeld || isConversion(item))))
+        this.fail(request, this.#rejections.notHolder(lock.name), context);
+    }
+  }
+
+  downgrade(hold: Hold, mode: Mode, context: ApplyContext): void {
+    const { lock, owner } = hold;
+    const wasExclusive = hold.mode === EXCLUSIVE;
+    this.state.setMode(hold, mode);
+    if (wasExclusive) this.state.renewToken(lock, context.at.index);
+    this.#markForServing(lock);
+    for (const request of owner.requests) {
+      if (request.items.some((item) => item.lock === lock && item.alreadyHeld && item.mode > mode))
+        this.fail(request, this.#rejections.notHolder(lock.name), context);
+    }
+  }
+
+  endDelay(lock: Lock): void {
+    this.state.setDelay(lock, 0);
+    this.#markForServing(lock);
+  }
+
+  /** Grants waiting requests on all locks that lost a hold or a waiter. Must be called after each such change. */
+  serveWaiters(context: ApplyContext): void {
+    if (this.#locksToServe.length === 0) return;
+    // Granting or failing a request can append more locks to this list.
+    for (let i = 0; i < this.#locksToServe.length; i++) {
+      const lock = this.#locksToServe[i] as Lock;
+      lock.needsServing = false;
+      while (lock.queue !== undefined && lock.delayUntil === 0 && this.#serveQueueFront(lock, lock.queue, context));
+    }
+    this.#locksToServe = [];
+  }
+
+  /**
+   * Tries the requests ahead of the first exclusive request, then that request. If the lock is held exclusively, tries
+   * only the holder's other requests. Returns true if any request was served.
+   */
+  #serveQueueFront(lock: Lock, queue: LockWaitQueue<RequestItem>, context: ApplyContext): boolean {
+    const { strongHold } = lock;
+    if (strongHold?.mode === EXCLUSIVE) return this.#serveAny(strongHold.owner.requests, context);
+    const exclusive = queue.firstInMode(EXCLUSIVE);
+    let served = false;
+    for (const { request } of queue.grantCandidates()) if (this.#tryToServe(request, context)) served = true;
+    return served || (exclusive !== undefined && this.#tryToServe(exclusive.request, context));
+  }
+
+  #serveAny(requests: readonly LockRequest[], context: ApplyContext): boolean {
+    let served = false;
+    for (const request of requests) if (this.#tryToServe(request, context)) served = true;
+    return served;
+  }
+
+  /** Grants a request if possible, after its owner's earlier requests, because their options define a new hold. */
+  #tryToServe(request: LockRequest, context: ApplyContext): boolean {
+    this.#counts.grantChecks++;
+    if (!this.canGrant(request)) return false;
+    for (const earlier of request.owner.requests) {
+      if (earlier.logIndex < request.logIndex && this.canGrant(earlier)) this.#grantWaiting(earlier, context);
+    }
+    // The loop above may have completed this request already, as a side effect of an earlier request.
+    if (request.owner.requests.includes(request)) this.#grantWaiting(request, context);
+    return true;
+  }
+
+  #grantWaiting(request: LockRequest, context: ApplyContext): void {
+    const { owner, session } = request;
+    if (!context.effects.hasCapacity(session)) {
+      this.#counts.recordAcquire(request, 'refused');
+      this.fail(request, TOO_MANY_UNCONFIRMED, context);
+      return;
+    }
+    const outcome = this.grant(request, context);
+    this.state.dequeue(request);
+    // Only this owner's requests can be unblocked: any other that conflicted with the request conflicts with the hold.
+    if (owner.requests.length > 0) for (const { lock } of request.items) this.#markForServing(lock);
+    this.#counts.recordWait(request, context.at.time);
+    this.#counts.recordAcquire(request, 'waited');
+    this.#respond(request, outcome, context);
+  }
+
+  #respond(request: LockRequest, outcome: Outcome, { effects }: ApplyContext): void {
+    if (request === this.#currentRequest) this.#currentOutcome = outcome;
+    else effects.settle(request.session, request.lane, outcome);
+  }
+
+  #grantItem({ request, lock, mode }: RequestItem, { index, time }: Position): void {
+    const hold = findHold(lock, request.owner);
+    if (hold === undefined) {
+      this.state.addHold(lock, request.owner, mode, request, time, index);
+      return;
+    }
+    const increment = request.kind === 'acquire' ? 1 : 0;
+    this.state.updateHold(hold, hold.count + increment, Math.max(hold.delay_ms, request.delay_ms));
+    if (mode <= hold.mode) return;
+    this.state.setMode(hold, mode);
+    if (mode === EXCLUSIVE) this.state.renewToken(lock, index);
+  }
+
+  #markForServing(lock: Lock): void {
+    if (lock.needsServing) return;
+    lock.needsServing = true;
+    this.#locksToServe.push(lock);
+  }
+}
+
+/** True if the lock is already held, or has no lock delay, no conflicting holder and no conflicting earlier waiter. */
+function canGrantItem({ request, lock, mode, order, alreadyHeld }: RequestItem): boolean {
+  if (alreadyHeld) return true;
+  if (lock.delayUntil > 0 || hasConflictingHold(lock, mode, request.owner)) return false;
+  return lock.queue === undefined || !lock.queue.isBlocked(mode, order);
+}
+
+function heldModeOf({ lock, request, mode }: RequestItem): Mode {
+  return findHold(lock, request.owner)?.mode ?? mode;
+}

@@ -1,0 +1,191 @@
+/** Stores events about a session's holds that it did not cause, such as revocations, until it confirms them. */
+import { encode } from '../../../protocol/encoding/codec.js';
+import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { addCount } from '../../../protocol/util/maps.js';
+import {
+  type CommandId,
+  type Effects,
+  type Outcome,
+  PENDING,
+  result,
+  TOO_MANY_PENDING,
+  TOO_MANY_UNCONFIRMED,
+} from '../../engine/service.js';
+import { numberRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { comparePairs, numberKey, pairKey, stringKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import type { ApplyContext } from './grant-rules.js';
+import type { LockLimits, LockOwner } from './model.js';
+
+export interface LockEventRow {
+  /** A value of `LOCK_NEWS`. */
+  readonly kind: number;
+  readonly owner: number;
+  readonly lock: string;
+  readonly token: number;
+  /** How long the lock was held, or for a pending revocation, how much longer it can be held. */
+  readonly ms: number;
+}
+
+/** A `lock.news` command that is waiting for lock events. */
+interface LockEventListener {
+  readonly lane: number;
+  readonly deadline: number;
+}
+
+type Pair = readonly [number, number];
+
+const EVENT = tuple(u53, u53, text(LIMITS.name_length_max), u53, u53);
+const EVENT_ROW: RowCodec<unknown, LockEventRow> = {
+  pack: ({ kind, owner, lock, token, ms }) => [kind, owner, lock, token, ms],
+  unpack(packed) {
+    const [kind, owner, lock, token, ms] = EVENT.check(packed);
+    return { kind, owner, lock, token, ms };
+  },
+};
+
+const LISTENER = tuple(u53, u53);
+const LISTENER_ROW: RowCodec<unknown, LockEventListener> = {
+  pack: ({ lane, deadline }) => [lane, deadline],
+  unpack(packed) {
+    const [lane, deadline] = LISTENER.check(packed);
+    return { lane, deadline };
+  },
+};
+
+const SEQUENCE_KEY = 'news';
+const NO_EVENTS = result(encode([]));
+
+export class LockEvents {
+  /** Lock events by (session, sequence number). All sessions share one sequence counter. */
+  readonly #events: Table<Pair, LockEventRow>;
+  readonly #sequenceCounter: Table<string, number>;
+  readonly #listenersBySession: Table<number, LockEventListener>;
+  /** Index of the listeners by (deadline in cluster time, session). Not stored. */
+  readonly #byDeadline: SortedIndex<Pair, null> = createIndex(comparePairs);
+  readonly #limits: LockLimits;
+  readonly #countsBySession = new Map<number, number>();
+  /** Sessions that have a waiting listener and received a lock event in the current log entry. */
+  #sessionsToNotify: number[] = [];
+
+  constructor(tables: Tables, limits: LockLimits) {
+    this.#events = openLockEvents(tables);
+    this.#sequenceCounter = tables.open('locks.numbers', stringKey, numberRow);
+    this.#listenersBySession = tables.open('locks.listeners', numberKey, LISTENER_ROW);
+    this.#limits = limits;
+  }
+
+  restored(): void {
+    for (const [[session]] of this.#events.scan()) addCount(this.#countsBySession, session, 1);
+    for (const [session, { deadline }] of this.#listenersBySession.scan())
+      this.#byDeadline.put([deadline, session], null);
+  }
+
+  get size(): number {
+    return this.#events.size;
+  }
+
+  isListening(session: number): boolean {
+    return this.#listenersBySession.get(session) !== undefined;
+  }
+
+  add({ session, number }: LockOwner, kind: number, lock: string, token: number, ms: number): void {
+    const count = this.#countsBySession.get(session) ?? 0;
+    if (count >= this.#limits.session_news_max || this.#events.size >= this.#limits.lock_news_max) {
+      if (count === 0) return;
+      for (const [key] of this.#events.scan([session, 0])) {
+        this.#deleteEvent(key);
+        break;
+      }
+    }
+    const seq = (this.#sequenceCounter.get(SEQUENCE_KEY) ?? 0) + 1;
+    this.#sequenceCounter.put(SEQUENCE_KEY, seq);
+    this.#events.put([session, seq], { kind, owner: number, lock, token, ms });
+    addCount(this.#countsBySession, session, 1);
+    if (this.#listenersBySession.get(session) !== undefined) this.#sessionsToNotify.push(session);
+  }
+
+  /** Deletes confirmed events, then returns the rest or waits for one. Replaces the session's previous listener. */
+  listen(
+    { session, lane }: CommandId,
+    [confirmed, wait_ms]: ArgumentOf<'lock.news'>,
+    { at, effects }: ApplyContext,
+  ): Outcome {
+    for (const [key] of this.#events.scan([session, 0], [session, confirmed + 1])) this.#deleteEvent(key);
+    const previous = this.#listenersBySession.get(session);
+    if (previous !== undefined) {
+      this.#removeListener(session, previous);
+      effects.settle(session, previous.lane, NO_EVENTS);
+    }
+    if (wait_ms === 0 || this.#countsBySession.has(session)) return this.#encodeEvents(session);
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
+    const listener = { lane, deadline: at.time + wait_ms };
+    this.#listenersBySession.put(session, listener);
+    this.#byDeadline.put([listener.deadline, session], null);
+    return PENDING;
+  }
+
+  /** Responds to the listeners that have new lock events. Must be called after any step that can add events. */
+  deliver(effects: Effects): void {
+    for (const session of this.#sessionsToNotify) {
+      const listener = this.#listenersBySession.get(session);
+      if (listener === undefined) continue;
+      this.#removeListener(session, listener);
+      const hasCapacity = effects.hasCapacity(session);
+      effects.settle(session, listener.lane, hasCapacity ? this.#encodeEvents(session) : TOO_MANY_UNCONFIRMED);
+    }
+    this.#sessionsToNotify = [];
+  }
+
+  expireListeners(time: number, effects: Effects): void {
+    for (const [[deadline, session]] of this.#byDeadline.scan()) {
+      if (deadline > time) return;
+      const listener = this.#listenersBySession.get(session);
+      this.#byDeadline.delete([deadline, session]);
+      this.#listenersBySession.delete(session);
+      if (listener !== undefined) effects.settle(session, listener.lane, NO_EVENTS);
+    }
+  }
+
+  /** Removes a waiting `lock.news` command. Returns false if that command is not waiting. */
+  abandon(session: number, lane: number): boolean {
+    const listener = this.#listenersBySession.get(session);
+    if (listener?.lane !== lane) return false;
+    this.#removeListener(session, listener);
+    return true;
+  }
+
+  endSession(session: number): void {
+    for (const [key] of this.#events.scan([session, 0], [session + 1, 0])) this.#deleteEvent(key);
+    const listener = this.#listenersBySession.get(session);
+    if (listener !== undefined) this.#removeListener(session, listener);
+  }
+
+  deadline(): number {
+    return earliest(this.#byDeadline);
+  }
+
+  #encodeEvents(session: number): Outcome {
+    const rows = [...this.#events.scan([session, 0], [session + 1, 0])];
+    return result(
+      encode(rows.map(([[, seq], { kind, owner, lock, token, ms }]) => [seq, kind, owner, lock, token, ms])),
+    );
+  }
+
+  #removeListener(session: number, { deadline }: LockEventListener): void {
+    this.#listenersBySession.delete(session);
+    this.#byDeadline.delete([deadline, session]);
+  }
+
+  #deleteEvent(key: Pair): void {
+    const [session] = key;
+    if (this.#events.delete(key)) addCount(this.#countsBySession, session, -1);
+  }
+}
+
+export function openLockEvents(tables: Tables): Table<Pair, LockEventRow> {
+  return tables.open('locks.news', pairKey, EVENT_ROW);
+}

@@ -1,0 +1,174 @@
+/** The data model of the lock service: locks, owners, holds and requests. Only `LockState` modifies them. */
+import { LIMITS } from '../../../protocol/limits.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
+import { isPrintable } from '../../../protocol/util/printable.js';
+import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
+import type { LockWaitQueue } from './wait-queue.js';
+
+export type LockLimits = LimitValues<typeof LOCK_SERVICE.limits>;
+
+export const LOCK_LIMITS: LockLimits = toLimitValues(LOCK_SERVICE.limits);
+
+export const NO_REQUESTS: readonly LockRequest[] = [];
+
+/** A lock has a table row only while it is held, waited for or in a lock delay. */
+export interface Lock {
+  readonly name: string;
+  /** Fencing token of all holders: the log index at which the lock last became held, or entered or left mode X. */
+  token: number;
+  /** Sorted by session and owner number. Derived from the table of holds. */
+  holds: Hold[];
+  /** The hold in update or exclusive mode, if any. Derived from the table of holds. */
+  strongHold: Hold | undefined;
+  /** Undefined if no request is waiting. Derived from the table of requests. */
+  queue: LockWaitQueue<RequestItem> | undefined;
+  /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
+  delayUntil: number;
+  /** True if the wait queue must be rechecked before the current log entry is finished. */
+  needsServing: boolean;
+  /** True if the lock's row may need to be written or deleted before the current log entry is finished. */
+  isDirty: boolean;
+  hasRow: boolean;
+}
+
+/** Holds and requests locks, under a number that its session chose. Its holds never block its own requests. */
+export interface LockOwner {
+  readonly session: number;
+  readonly number: number;
+  /** Log index of the owner's first acquire since it was last idle, or a lower one from the client. Lower is older. */
+  birthIndex: number;
+  /** Head of the unordered linked list of the owner's holds. Not stored. */
+  firstHold: Hold | undefined;
+  /** The owner's waiting requests, oldest first. Derived from the table of requests. */
+  requests: readonly LockRequest[];
+}
+
+export interface Hold {
+  lock: Lock;
+  owner: LockOwner;
+  mode: Mode;
+  /** Reentrancy count: the number of acquires that have not been released. */
+  count: number;
+  readonly grantedAt: number;
+  /** Cluster time at which the hold expires, in ms. 0: never. */
+  expiresAt: number;
+  /** True if `expiresAt` was set by a revocation, not by the hold's own time limit. */
+  revoked: boolean;
+  /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
+  delay_ms: number;
+  readonly note: string;
+  /** Links in the owner's list of holds. Not stored. */
+  previous: Hold | undefined;
+  next: Hold | undefined;
+}
+
+/** One of the locks in a request. */
+export interface RequestItem {
+  readonly request: LockRequest;
+  lock: Lock;
+  readonly mode: Mode;
+  /** The sort key of the item in the lock's wait queue. */
+  readonly order: number;
+  /** True if the owner held the lock in this mode or a stronger one. The item then only raises the hold count. */
+  readonly alreadyHeld: boolean;
+}
+
+/** A command's request for one or more locks, which are granted atomically. */
+export interface LockRequest {
+  readonly session: number;
+  readonly lane: number;
+  owner: LockOwner;
+  readonly logIndex: number;
+  /** Cluster time of the request's log entry, in ms. */
+  readonly requestedAt: number;
+  readonly deadline: number;
+  /** A conversion responds with one grant, and an acquire with a list. Only an acquire raises the hold count. */
+  readonly kind: 'acquire' | 'convert';
+  /** The requested locks in command order. Not modified after the request is built. */
+  readonly items: RequestItem[];
+  readonly hold_ms: number;
+  readonly delay_ms: number;
+  readonly note: string;
+}
+
+/** Added to the sort key of a waiter that does not hold the lock yet, so that conversions go first in a wait queue. */
+const NON_CONVERSION_OFFSET = 2 ** 52;
+
+export function queueOrderOf(index: number, converts: boolean): number {
+  return converts ? index : NON_CONVERSION_OFFSET + index;
+}
+
+/** True if the item's owner already held the lock when it made the request. */
+export function isConversion({ order }: RequestItem): boolean {
+  return order < NON_CONVERSION_OFFSET;
+}
+
+export function newLock(name: string, index: number): Lock {
+  return {
+    name,
+    token: index,
+    holds: [],
+    strongHold: undefined,
+    queue: undefined,
+    delayUntil: 0,
+    needsServing: false,
+    isDirty: false,
+    hasRow: false,
+  };
+}
+
+export function newOwner(session: number, number: number, birthIndex: number): LockOwner {
+  return { session, number, birthIndex, firstHold: undefined, requests: NO_REQUESTS };
+}
+
+/** The strongest mode in which the lock is held, or 0 if the lock is free. */
+export function strongestModeOf({ holds, strongHold }: Lock): Mode | 0 {
+  return strongHold?.mode ?? (holds.length > 0 ? SHARED : 0);
+}
+
+export function findHold({ holds }: Lock, owner: LockOwner): Hold | undefined {
+  const hold = holds[holdIndexOf(holds, owner)];
+  return hold?.owner === owner ? hold : undefined;
+}
+
+/** Binary search for the index of the owner's hold, or for its insertion point. */
+export function holdIndexOf(holds: readonly Hold[], owner: LockOwner): number {
+  let low = 0;
+  let high = holds.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    const { session, number } = (holds[middle] as Hold).owner;
+    if (session < owner.session || (session === owner.session && number < owner.number)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+export function hasConflictingHold(lock: Lock, mode: Mode, owner: LockOwner): boolean {
+  const { holds, strongHold } = lock;
+  if (mode !== EXCLUSIVE) {
+    const isCompatible = strongHold === undefined || (mode === SHARED && strongHold.mode !== EXCLUSIVE);
+    return !isCompatible && strongHold.owner !== owner;
+  }
+  return holds.length > 1 || (holds.length === 1 && holds[0]?.owner !== owner);
+}
+
+/** Returns up to `count_max` holds of other owners that conflict with `mode`, sorted by session and owner number. */
+export function conflictingHolds(lock: Lock, mode: Mode, owner: LockOwner, count_max: number): readonly Hold[] {
+  const { holds, strongHold } = lock;
+  if (!hasConflictingHold(lock, mode, owner)) return [];
+  if (mode !== EXCLUSIVE) return strongHold === undefined ? [] : [strongHold];
+  return holds
+    .slice(0, count_max + 1)
+    .filter((hold) => hold.owner !== owner)
+    .slice(0, count_max);
+}
+
+/** Returns why `name` is invalid for a lock or semaphore, or undefined if it is valid. */
+export function validateLockName(name: string): string | undefined {
+  const { name_length_max } = LIMITS;
+  if (name.length === 0) return 'a lock name must not be empty';
+  if (name.length > name_length_max) return `a lock name must have at most ${name_length_max} characters`;
+  return isPrintable(name) ? undefined : 'a lock name must not contain control characters';
+}

@@ -1,0 +1,191 @@
+/** Read-only lock operations: inspect one lock, list locks, list wait-for edges and check a fencing token. */
+
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { NULL_VALUE } from '../../engine/fast-codec.js';
+import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
+import { ListingScope } from '../../engine/listing-scope.js';
+import { ResponsePage } from '../../engine/paging.js';
+import { type Outcome, result } from '../../engine/service.js';
+import {
+  conflictingHolds,
+  findHold,
+  type Hold,
+  isConversion,
+  type Lock,
+  type RequestItem,
+  strongestModeOf,
+} from './model.js';
+import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
+import type { ClientNameLookup } from './rejections.js';
+import type { LockState } from './state.js';
+
+const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
+const SESSIONS_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
+/** Maximum number of locks in the node status, and of holder and waiter sessions listed for each lock. */
+const RECENT_LOCKS_MAX = 8;
+const LISTED_SESSIONS_MAX = 3;
+const SCANNED_REQUESTS_MAX = 64;
+
+/** The current state of a lock, for the node status. */
+export interface LockView {
+  readonly name: string;
+  readonly mode: Mode | 0;
+  /** Cluster time at which the earliest listed holder acquired the lock, in ms. 0 if the lock is free. */
+  readonly since: number;
+  /** Number of holds of the lock. `holders` has the sessions of the first few. */
+  readonly held: number;
+  readonly holders: readonly number[];
+  /** Number of requests that wait for the lock. `queue` has the sessions of the first few. */
+  readonly waiting: number;
+  readonly queue: readonly number[];
+}
+
+export class LockQueries {
+  readonly #state: LockState;
+  readonly #clientOf: ClientNameLookup;
+
+  constructor(state: LockState, clientOf: ClientNameLookup) {
+    this.#state = state;
+    this.#clientOf = clientOf;
+  }
+
+  /** Returns the next holders and waiters of a lock that the client does not have yet. Both share one row limit. */
+  find([name, knownHolders = 0, knownQueue = 0]: readonly [string, number?, number?], time: number): Outcome {
+    const lock = this.#state.locks.get(name);
+    if (lock === undefined) return result(NULL_VALUE);
+    const { token, holds, queue, delayUntil } = lock;
+    const waiting = queue?.size ?? 0;
+    const holders_max = Math.max(ROWS_MAX / 2, ROWS_MAX - Math.max(0, waiting - knownQueue));
+    const pageHolds = holds.slice(knownHolders, knownHolders + holders_max);
+    const holders = pageHolds.map((hold) => this.#toHolderRow(hold, time));
+    const frontItems = queue?.firstItems(knownQueue + ROWS_MAX - holders.length) ?? [];
+    const waiters = frontItems.slice(knownQueue).map((item) => this.#toWaiterRow(item, time));
+    const delay_left_ms = Math.max(0, delayUntil - time);
+    return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
+  }
+
+  /** Returns locks that have waiters, followed by the most recently granted locks that are still held. */
+  listRecent(): LockView[] {
+    const names = new Set<string>();
+    let scanned = 0;
+    for (const [, { items }] of this.#state.requests.scan()) {
+      if (scanned++ === SCANNED_REQUESTS_MAX || names.size >= RECENT_LOCKS_MAX) break;
+      for (const { lock, alreadyHeld } of items) if (!alreadyHeld) names.add(lock.name);
+    }
+    for (const name of [...this.#state.recentlyGranted.all()].reverse()) names.add(name);
+    const locks = [...names].flatMap((name) => this.#state.locks.get(name) ?? []);
+    return locks
+      .filter(({ holds, queue }) => holds.length > 0 || queue !== undefined)
+      .slice(0, RECENT_LOCKS_MAX)
+      .map(toLockView);
+  }
+
+  /** Lists locks in name order, starting after the name `after`. An empty glob matches all locks. */
+  list([glob, session, limit, after]: readonly [string, number, number, string?], scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+    for (const lock of session > 0
+      ? this.#locksHeldBy(session, scope)
+      : this.#locksWithPrefix(literalPrefixOf(glob), after, scope)) {
+      if (page.isFull) break;
+      if (after !== undefined && lock.name <= after) continue;
+      if (glob === '' || matchesGlob(lock.name, glob)) page.add(toLockRow(lock));
+    }
+    return result(encode(page.rows));
+  }
+
+  /** Lists wait-for edges by session. If no holder conflicts, the blocker is the nearest conflicting waiter ahead. */
+  listWaits([limit, skip = 0]: readonly [number, number?], scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+    let toSkip = skip;
+    for (const [, { session, owner, items }] of this.#state.requests.scan()) {
+      for (const item of items) {
+        if (page.isFull) return result(encode(page.rows));
+        if (item.alreadyHeld || !scope.has(item.lock.name)) continue;
+        // Waiters times holders can be billions of rows, so skipped rows are only counted, never built.
+        const count = countBlockers(item);
+        if (count > toSkip)
+          for (const { blocker, held } of findBlockers(item, toSkip + ROWS_MAX).slice(toSkip))
+            page.add([session, owner.number, item.mode, blocker.session, blocker.number, item.lock.name, held]);
+        toSkip = Math.max(0, toSkip - count);
+      }
+    }
+    return result(encode(page.rows));
+  }
+
+  /** Responds with [whether the lock is held with `token`, the lock's current token]. */
+  checkFence([name, token]: ArgumentOf<'lock.fence'>): Outcome {
+    const lock = this.#state.locks.get(name);
+    const valid = lock !== undefined && lock.holds.length > 0 && lock.token === token;
+    return result(encode([valid, lock?.token ?? 0]));
+  }
+
+  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: Hold, time: number): unknown {
+    const { session, number } = owner;
+    const left_ms = expiresAt > 0 ? Math.max(1, expiresAt - time) : 0;
+    return [session, this.#clientOf(session), number, mode, count, Math.max(0, time - grantedAt), left_ms, note];
+  }
+
+  #toWaiterRow(item: RequestItem, time: number): unknown {
+    const { session, owner, requestedAt, deadline } = item.request;
+    const waited_ms = Math.max(0, time - requestedAt);
+    const left_ms = Math.max(0, deadline - time);
+    return [session, this.#clientOf(session), owner.number, item.mode, waited_ms, left_ms, isConversion(item)];
+  }
+
+  *#locksWithPrefix(prefix: string, after: string | undefined, scope: ListingScope): IterableIterator<Lock> {
+    for (const [, lock] of scope.rows((from) => this.#state.locks.scan(from), prefix, after)) yield lock;
+  }
+
+  #locksHeldBy(session: number, scope: ListingScope): Lock[] {
+    const locks = new Map<string, Lock>();
+    for (const owner of this.#state.ownersOf(session)) {
+      for (const { lock } of this.#state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
+    }
+    return [...locks.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+}
+
+function toLockView(lock: Lock): LockView {
+  const { name, holds, queue } = lock;
+  const listedHolds = holds.slice(0, LISTED_SESSIONS_MAX);
+  return {
+    name,
+    mode: strongestModeOf(lock),
+    since: listedHolds.length === 0 ? 0 : Math.min(...listedHolds.map(({ grantedAt }) => grantedAt)),
+    held: holds.length,
+    holders: listedHolds.map(({ owner }) => owner.session),
+    waiting: queue?.size ?? 0,
+    queue: queue?.firstItems(LISTED_SESSIONS_MAX).map(({ request }) => request.session) ?? [],
+  };
+}
+
+function toLockRow(lock: Lock): unknown {
+  const { name, token, holds, queue } = lock;
+  const sessions: number[] = [];
+  // Holds are sorted by session, so the holds of one session are adjacent.
+  for (const { owner } of holds) {
+    if (sessions.length === SESSIONS_MAX) break;
+    if (sessions.at(-1) !== owner.session) sessions.push(owner.session);
+  }
+  return [name, token, strongestModeOf(lock), holds.length, queue?.size ?? 0, sessions];
+}
+
+function countBlockers(item: RequestItem): number {
+  const { lock, mode, request } = item;
+  const holders = mode === EXCLUSIVE ? lock.holds.length - (findHold(lock, request.owner) === undefined ? 0 : 1) : 0;
+  return holders || findBlockers(item, 1).length;
+}
+
+function findBlockers(item: RequestItem, count_max: number) {
+  const { lock, mode, order, request } = item;
+  const holds = conflictingHolds(lock, mode, request.owner, count_max);
+  if (holds.length > 0) return holds.map((hold) => ({ blocker: hold.owner, held: hold.mode as number }));
+  const waitersAhead = CONFLICTING_MODES[mode].flatMap(
+    (conflictingMode) =>
+      lock.queue?.itemInMode(conflictingMode, lock.queue.countAheadInMode(conflictingMode, order) - 1) ?? [],
+  );
+  const nearest = waitersAhead.sort((a, b) => b.order - a.order)[0];
+  return nearest === undefined ? [] : [{ blocker: nearest.request.owner, held: 0 }];
+}

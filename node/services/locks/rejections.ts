@@ -1,0 +1,120 @@
+/** Builds the error responses to lock requests, with a message and details about the blocking owners. */
+import { clipText } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import { lockModeName } from '../../../protocol/schema/services/locks.js';
+import { type Outcome, rejection } from '../../engine/service.js';
+import type { DeadlockCycle, WaitEdge } from './deadlock.js';
+import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } from './model.js';
+
+const HOLDERS_IN_DETAILS_MAX = 8;
+/** Maximum number of owners of a deadlock cycle in the error details. The detail `length` has the full count. */
+const CYCLE_IN_DETAILS_MAX = 100;
+const CYCLE_IN_MESSAGE_MAX = 8;
+
+/** Returns the name that the client of a session chose for itself. */
+export type ClientNameLookup = (session: number) => string;
+
+export class LockRejections {
+  readonly #clientOf: ClientNameLookup;
+
+  constructor(clientOf: ClientNameLookup) {
+    this.#clientOf = clientOf;
+  }
+
+  wouldBlock(request: LockRequest, time: number): Outcome {
+    const { message, details } = this.#describeConflict(request, time);
+    return rejection('WOULD_BLOCK', message, details);
+  }
+
+  timeout(request: LockRequest, time: number): Outcome {
+    const { message, details } = this.#describeConflict(request, time);
+    return rejection('LOCK_TIMEOUT', `${message}; timed out after ${time - request.requestedAt} ms`, details);
+  }
+
+  notHolder(lock: string): Outcome {
+    return rejection('NOT_HOLDER', `this owner does not hold lock ${lock}`, { lock });
+  }
+
+  staleToken(lock: string, token: number): Outcome {
+    return rejection('STALE_TOKEN', `stale fencing token: the current token of lock ${lock} is ${token}`, {
+      lock,
+      token,
+    });
+  }
+
+  /** The deadlock error for two shared holders that both wait to upgrade the same lock to exclusive mode. */
+  upgradeDeadlock(item: RequestItem, other: RequestItem): Outcome {
+    const edges = [item, other].map((waiter, i): WaitEdge => {
+      const next = i === 0 ? other : item;
+      return { item: waiter, blocker: next.request.owner, heldMode: 1 };
+    });
+    const message = `cannot upgrade lock ${item.lock.name}: another shared holder is already waiting to upgrade it to exclusive`;
+    return rejection('DEADLOCK', message, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
+  }
+
+  deadlock({ edges, victim }: DeadlockCycle): Outcome {
+    const ordered = rotateToVictim(edges, victim);
+    const descriptions = ordered.slice(0, CYCLE_IN_MESSAGE_MAX).map(({ item, blocker }) => {
+      return `${this.#formatOwner(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.#formatOwner(blocker)}`;
+    });
+    const suffix = ordered.length > descriptions.length ? `, and so on (${ordered.length} waits in total)` : '';
+    const message = clipText(`deadlock cycle: ${descriptions.join(', ')}${suffix}`, LIMITS.message_length_max);
+    return rejection('DEADLOCK', message, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
+  }
+
+  /** Describes the first unavailable lock of a request, and what blocks it. */
+  #describeConflict(request: LockRequest, time: number): { message: string; details: Record<string, unknown> } {
+    const holders: unknown[] = [];
+    let firstBlocked: RequestItem | undefined;
+    for (const item of request.items) {
+      if (item.alreadyHeld) continue;
+      const { lock, mode } = item;
+      const conflicting = conflictingHolds(lock, mode, request.owner, HOLDERS_IN_DETAILS_MAX - holders.length);
+      for (const hold of conflicting) {
+        const { session, number } = hold.owner;
+        const client = this.#clientOf(session);
+        holders.push({ session, client, owner: number, lock: lock.name, mode: hold.mode });
+      }
+      const isBlocked = conflicting.length > 0 || lock.delayUntil > 0 || lock.queue?.isBlocked(mode, item.order);
+      if (firstBlocked === undefined && isBlocked) firstBlocked = item;
+    }
+    if (firstBlocked === undefined) return { message: 'the lock is not available', details: { holders } };
+    const { lock, order } = firstBlocked;
+    const position = (lock.queue?.countAhead(order) ?? 0) + 1;
+    const delay_left_ms = Math.max(0, lock.delayUntil - time);
+    const details = { lock: lock.name, holders, position, ...(delay_left_ms > 0 ? { delay_left_ms } : {}) };
+    return { message: `${lock.name} ${this.#describeBlocker(firstBlocked, time)}`, details };
+  }
+
+  #describeBlocker({ lock, mode, request }: RequestItem, time: number): string {
+    const [holder] = conflictingHolds(lock, mode, request.owner, 1);
+    if (holder !== undefined) {
+      const { session } = holder.owner;
+      return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
+    }
+    if (lock.delayUntil > 0) {
+      return `is unavailable for another ${Math.max(0, lock.delayUntil - time)} ms (lock delay), because its holder's session ended`;
+    }
+    return 'has earlier requests waiting for it';
+  }
+
+  /** Includes the session and owner number, because one client can have several lock owners. */
+  #formatOwner({ session, number }: LockOwner): string {
+    return `${this.#clientOf(session) || 'somebody'} (${session}/${number})`;
+  }
+}
+
+/** In each element, `holds` is the mode in which the owner holds the previous element's lock (0: it is only queued). */
+function cycleDetails(edges: readonly WaitEdge[], victim: LockOwner): Record<string, unknown> {
+  const cycle = edges.slice(0, CYCLE_IN_DETAILS_MAX).map(({ item }, i) => {
+    const { session, number } = item.request.owner;
+    const previousEdge = edges[(i + edges.length - 1) % edges.length];
+    return { session, owner: number, lock: item.lock.name, mode: item.mode, holds: previousEdge?.heldMode ?? 0 };
+  });
+  return { birth: victim.birthIndex, cycle, length: edges.length };
+}
+
+function rotateToVictim(edges: readonly WaitEdge[], victim: LockRequest): readonly WaitEdge[] {
+  const start = edges.findIndex(({ item }) => item.request === victim);
+  return [...edges.slice(start), ...edges.slice(0, start)];
+}

@@ -1,0 +1,129 @@
+/** Ends lock holds and requests on release, revocation, timeout or the end of their session. */
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
+import { type Command, type Outcome, rejection, result } from '../../engine/service.js';
+import type { LockCounts } from './counts.js';
+import type { LockDeadline } from './deadlines.js';
+import type { ApplyContext, GrantRules } from './grant-rules.js';
+import type { LockEvents } from './lock-events.js';
+import { findHold, type Hold } from './model.js';
+import type { LockRejections } from './rejections.js';
+import type { LockState } from './state.js';
+import { encodeIntegers } from './wire.js';
+
+export class ReleaseHandler {
+  readonly #state: LockState;
+  readonly #grantRules: GrantRules;
+  readonly #rejections: LockRejections;
+  readonly #events: LockEvents;
+  readonly #counts: LockCounts;
+
+  constructor(grantRules: GrantRules, rejections: LockRejections, events: LockEvents, counts: LockCounts) {
+    this.#state = grantRules.state;
+    this.#grantRules = grantRules;
+    this.#rejections = rejections;
+    this.#events = events;
+    this.#counts = counts;
+  }
+
+  /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
+  release({ session }: Command, argument: ArgumentOf<'lock.release'>, context: ApplyContext): Outcome {
+    const [ownerNumber, name, token, times] = argument;
+    const lock = this.#state.locks.get(name);
+    const hold = lock && findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0));
+    if (lock === undefined || hold === undefined) return this.#rejections.notHolder(name);
+    const { token: currentToken } = lock;
+    if (token > 0 && token !== currentToken) return this.#rejections.staleToken(name, currentToken);
+    if (times > hold.count)
+      return rejection('INVALID', `cannot release lock ${name} ${times} times: its hold count is ${hold.count}`);
+    const remaining = times === 0 ? 0 : hold.count - times;
+    if (remaining > 0) {
+      this.#state.updateHold(hold, remaining, hold.delay_ms);
+    } else {
+      this.#grantRules.endHold(hold, context);
+      this.#grantRules.serveWaiters(context);
+    }
+    return result(encodeIntegers([hold.mode, remaining, currentToken]));
+  }
+
+  /** Revokes all holds of a lock. If `after_ms` > 0, the holders are notified and have that long to release it. */
+  revoke([name, after_ms]: ArgumentOf<'lock.revoke'>, context: ApplyContext): Outcome {
+    const lock = this.#state.locks.get(name);
+    if (lock === undefined) return result(encodeIntegers([0, 0]));
+    const { token } = lock;
+    const holds = [...lock.holds];
+    for (const hold of holds) {
+      if (after_ms === 0) this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
+      else this.#requestRelease(hold, after_ms, context);
+    }
+    this.#grantRules.serveWaiters(context);
+    return result(encodeIntegers([after_ms === 0 && holds.length > 0 ? token : 0, holds.length]));
+  }
+
+  /** Revokes a hold whose user lost the permission. The lock delay applies because the holder may still be running. */
+  revokeUnauthorized(hold: Hold, context: ApplyContext): void {
+    const { lock, owner, delay_ms } = hold;
+    this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
+    this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
+    if (delay_ms > 0) this.#state.setDelay(lock, Math.max(lock.delayUntil, context.at.time + delay_ms));
+    this.#grantRules.serveWaiters(context);
+    this.#state.flushRows();
+    this.#events.deliver(context.effects);
+  }
+
+  handleDeadline(due: LockDeadline, context: ApplyContext): void {
+    switch (due.kind) {
+      case 'end':
+        this.#terminateHold(
+          due.hold,
+          due.hold.revoked ? LOCK_EVENT_KINDS.revoked : LOCK_EVENT_KINDS.held_too_long,
+          context,
+        );
+        break;
+      case 'delay':
+        this.#grantRules.endDelay(due.lock);
+        break;
+      case 'request_timeout':
+        this.#counts.timeouts++;
+        this.#counts.recordAcquire(due.request, 'timeout');
+        this.#grantRules.fail(due.request, this.#rejections.timeout(due.request, context.at.time), context);
+        break;
+    }
+  }
+
+  /** Removes all requests of the sessions before their holds, so that no ending session is granted a freed lock. */
+  endSessions(sessions: readonly number[], context: ApplyContext): void {
+    const { time } = context.at;
+    for (const session of sessions) {
+      this.#events.endSession(session);
+      for (const request of this.#state.requestsOf(session)) this.#grantRules.removeRequest(request, time);
+    }
+    for (const session of sessions) {
+      for (const owner of this.#state.ownersOf(session)) {
+        for (const hold of this.#state.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);
+      }
+    }
+    this.#grantRules.serveWaiters(context);
+  }
+
+  #terminateHold(hold: Hold, kind: number, context: ApplyContext): void {
+    const { lock, owner, grantedAt } = hold;
+    if (kind === LOCK_EVENT_KINDS.revoked) this.#counts.revokedHolds++;
+    else this.#counts.expiredHolds++;
+    this.#events.add(owner, kind, lock.name, lock.token, context.at.time - grantedAt);
+    this.#grantRules.endHold(hold, context);
+  }
+
+  #requestRelease(hold: Hold, after_ms: number, { at }: ApplyContext): void {
+    const { lock, owner } = hold;
+    this.#state.scheduleRevocation(hold, at.time + after_ms);
+    this.#events.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, hold.expiresAt - at.time);
+  }
+
+  #endHoldOfEndedSession(hold: Hold, context: ApplyContext): void {
+    const { lock, delay_ms } = hold;
+    this.#counts.holdsLostWithSession++;
+    this.#grantRules.endHold(hold, context);
+    if (delay_ms > 0) this.#state.setDelay(lock, Math.max(lock.delayUntil, context.at.time + delay_ms));
+  }
+}

@@ -1,0 +1,103 @@
+/** The row formats of the lock tables. `LockState` resolves references between rows after all rows are loaded. */
+import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import {
+  type Hold,
+  type Lock,
+  type LockOwner,
+  type LockRequest,
+  newLock,
+  newOwner,
+  type RequestItem,
+} from './model.js';
+import { isMode, type Mode } from './modes.js';
+
+type Pair = readonly [number, number];
+
+/** Sorts by owner first, so that a lock with thousands of shared holders is as fast as any other lock. */
+export type HoldKey = readonly [session: number, owner: number, lock: string];
+
+const NAME_FIELD = text(LIMITS.name_length_max);
+const NOTE_FIELD = text(LOCK_SERVICE.limits.note_length_max.value);
+const LOCK_FIELDS = tuple(u53, u53);
+const HOLD_FIELDS = tuple(u32, u32, u53, u53, flag, u32, NOTE_FIELD);
+const ITEM_FIELDS = tuple(NAME_FIELD, u32, u53, flag);
+const REQUEST_FIELDS = tuple(
+  u53,
+  u53,
+  u53,
+  u53,
+  flag,
+  list(ITEM_FIELDS, LOCK_SERVICE.limits.locks_per_request_max.value),
+  u32,
+  u32,
+  NOTE_FIELD,
+);
+
+export const LOCK_ROW: RowCodec<string, Lock> = {
+  pack: ({ token, delayUntil }) => [token, delayUntil],
+  unpack(packed, name) {
+    const [token, delayUntil] = LOCK_FIELDS.check(packed);
+    return { ...newLock(name, token), delayUntil, hasRow: true };
+  },
+};
+
+export const HOLD_ROW: RowCodec<HoldKey, Hold> = {
+  pack: ({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note }) => [
+    mode,
+    count,
+    grantedAt,
+    expiresAt,
+    revoked,
+    delay_ms,
+    note,
+  ],
+  unpack(packed, [session, number, name]) {
+    const [mode, count, grantedAt, expiresAt, revoked, delay_ms, note] = HOLD_FIELDS.check(packed);
+    const [lock, owner] = [newLock(name, 0), newOwner(session, number, 0)];
+    const fields = { count, grantedAt, expiresAt, revoked, delay_ms, note };
+    return { lock, owner, mode: parseMode(mode), ...fields, previous: undefined, next: undefined };
+  },
+};
+
+export const OWNER_ROW: RowCodec<Pair, LockOwner> = {
+  pack: ({ birthIndex }) => birthIndex,
+  unpack: (packed, [session, number]) => newOwner(session, number, u53.check(packed)),
+};
+
+export const REQUEST_ROW: RowCodec<Pair, LockRequest> = {
+  pack({ owner, logIndex, requestedAt, deadline, kind, items, hold_ms, delay_ms, note }) {
+    const packedItems = items.map(({ lock, mode, order, alreadyHeld }) => [lock.name, mode, order, alreadyHeld]);
+    return [owner.number, logIndex, requestedAt, deadline, kind === 'convert', packedItems, hold_ms, delay_ms, note];
+  },
+  unpack(packed, [session, lane]) {
+    const [number, logIndex, requestedAt, deadline, isConversion, packedItems, hold_ms, delay_ms, note] =
+      REQUEST_FIELDS.check(packed);
+    const owner = newOwner(session, number, 0);
+    const kind = isConversion ? 'convert' : 'acquire';
+    const items: RequestItem[] = [];
+    const request = {
+      session,
+      lane,
+      owner,
+      logIndex,
+      requestedAt,
+      deadline,
+      kind,
+      items,
+      hold_ms,
+      delay_ms,
+      note,
+    } as const;
+    for (const [name, mode, order, alreadyHeld] of packedItems)
+      items.push({ request, lock: newLock(name, 0), mode: parseMode(mode), order, alreadyHeld });
+    return request;
+  },
+};
+
+function parseMode(mode: number): Mode {
+  if (isMode(mode)) return mode;
+  throw new FieldError('expected a lock mode');
+}

@@ -1,0 +1,55 @@
+/**
+ * Allocates message IDs. Within a queue they increase from 1 and are never reused, although an empty queue stores
+ * nothing. This works because all queues share a fixed set of counters, selected by the hash of the queue's name.
+ */
+
+import { numberRow } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { numberKey, stringKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+
+/** Hash bits that select a counter. The few queues that share a counter have gaps in their message IDs. */
+const COUNTER_BITS = 12;
+
+/** The initial value of unused counters: 0, except after a restore, because the old cluster may have used them. */
+export class CounterFloor {
+  readonly #table: Table<string, number>;
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('floor', stringKey, { ...numberRow, since: 4 });
+  }
+
+  get value(): number {
+    return this.#table.get('floor') ?? 0;
+  }
+}
+
+export class MessageIds {
+  /** Counter number -> the last message ID that the counter allocated. */
+  readonly #counters: Table<number, number>;
+  readonly #floor: CounterFloor;
+
+  constructor(tables: Tables) {
+    this.#counters = tables.open('queues.ids', numberKey, numberRow);
+    this.#floor = new CounterFloor(tables);
+  }
+
+  /** Returns the highest ID that a message of the queue can have had. */
+  last(queue: string): number {
+    return this.#counters.get(counterOf(queue)) ?? this.#floor.value;
+  }
+
+  next(queue: string): number {
+    const counter = counterOf(queue);
+    const id = (this.#counters.get(counter) ?? this.#floor.value) + 1;
+    this.#counters.put(counter, id);
+    return id;
+  }
+}
+
+/** Hashes a name to a counter number. FNV-1a plus one mixing step, so that similar names get unrelated counters. */
+export function counterOf(queue: string): number {
+  let hash = 0x811c9dc5;
+  for (let i = 0; i < queue.length; i++) hash = Math.imul(hash ^ queue.charCodeAt(i), 0x01000193);
+  return Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d) >>> (32 - COUNTER_BITS);
+}

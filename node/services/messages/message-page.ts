@@ -1,0 +1,477 @@
+/**
+ * A page of consecutive messages of one queue: a typed-array index and an arena of bodies, with no object per message.
+ *
+ * The state store has two rows per page: the bodies, and the message states that have changed since. Removing a message
+ * changes only the states row. The bodies row is rewritten for new messages only while it is small.
+ */
+import type { RowSink } from '../../engine/tables/row-store.js';
+import { ARENA_BYTES_MAX, BodyArena } from './arena.js';
+import type { StateCounts } from './counts.js';
+import { PageChanges, type PageSource } from './page-changes.js';
+import {
+  BODY_LENGTH,
+  BODY_OFFSET,
+  DUE_TIME,
+  EXPIRY,
+  HOLDER,
+  ID_OFFSET,
+  ID_OFFSET_MAX,
+  PageIndex,
+  STATE_BITS,
+} from './page-index.js';
+import { BodiesRow, decodeStatesRow, encodePageKey, MESSAGE_HEADER_BYTES, ROW_KIND } from './row-formats.js';
+import { BLOCKED, BLOCKED_DUE_TIME, NEW_BITS, REMOVED_BITS, STATES, stateOf } from './state-bits.js';
+import { CLOCKS, type StoreContext, type TimerClock } from './store-context.js';
+
+const PAGE_MESSAGES_MAX = 256;
+/**
+ * A page that is this full when it is stored accepts no more messages. A higher ratio makes checkpoints rewrite more
+ * bytes for a few new messages. A lower ratio leaves small pages in a queue that fills slowly.
+ */
+const SEAL_FILL_RATIO = 1 / 4;
+/** A checkpoint rewrites a resident page with a lower ratio of live messages, so one dead letter cannot pin it. */
+const SPARSE_RATIO = 1 / 8;
+const DIRTY_BYTES_PER_STATE_CHANGE = 1;
+
+/** The full state of a message: its state bits and the values of its time columns in `PageIndex`. */
+export interface StateRecord {
+  readonly bits: number;
+  readonly due: number;
+  readonly holder: number;
+  readonly expiry: number;
+}
+
+/** The state of a new message: ready, never delivered, and without a timer. */
+export const NEW_RECORD: StateRecord = { bits: NEW_BITS, due: 0, holder: 0, expiry: 0 };
+const REMOVED_RECORD: StateRecord = { bits: REMOVED_BITS, due: 0, holder: 0, expiry: 0 };
+
+export class MessagePage implements PageSource {
+  readonly queue: string;
+  /** Lower bound of the message IDs in the page. */
+  readonly baseId: number;
+  liveCount = 0;
+  readyCount = 0;
+  inFlightCount = 0;
+  bytes = 0;
+  /** True while the page's message bodies are only in the state store. */
+  isEvicted = false;
+  readonly context: StoreContext<MessagePage>;
+  readonly arena: BodyArena;
+  readonly index: PageIndex;
+  /** Cluster time in ms since which the page has always had a ready message. 0: unknown. */
+  #readySince = 0;
+  /** The page's timer on each clock. No message in the page is due before that time. */
+  readonly #timerTimes: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
+  readonly #counts: StateCounts;
+  /** All slots before this one hold removed messages. */
+  #firstLiveSlot = 0;
+  /** No slot before this one holds a ready message. */
+  #readyCursor = 0;
+  /** Number of messages that are neither new nor removed, and whose state bits must therefore be stored. */
+  #nonDefaultCount = 0;
+  /** Slots in the stored bodies row, including a checkpoint in progress. 0: the page has no such row. */
+  #storedSlots = 0;
+  #unstoredCount = 0;
+  /** True if the page has a states row in the state store or in the checkpoint in progress. */
+  #hasStatesRow = false;
+  #hasChangedStates = false;
+  #isSealed = false;
+  #dirtyGeneration = 0;
+  #pendingChanges: PageChanges | undefined;
+  /** True if the current checkpoint has written the page's rows but has not been flushed yet. */
+  #isAwaitingFlush = false;
+  /** True if the page is permanently empty, and exists only until a checkpoint has written its changes. */
+  #isDisposed = false;
+
+  /** The page updates its queue's `counts`. `expectedBytes` is a hint for the size of the body arena. */
+  constructor(
+    queue: string,
+    baseId: number,
+    context: StoreContext<MessagePage>,
+    counts: StateCounts,
+    expectedBytes = 0,
+  ) {
+    this.queue = queue;
+    this.baseId = baseId;
+    this.context = context;
+    this.#counts = counts;
+    this.arena = new BodyArena(context, expectedBytes);
+    this.index = new PageIndex(context);
+  }
+
+  canAppend(id: number, length: number): boolean {
+    const { slotCount } = this.index;
+    if (this.#isSealed || slotCount >= PAGE_MESSAGES_MAX || id - this.baseId > ID_OFFSET_MAX) return false;
+    return slotCount === 0 || (this.isEvicted ? this.bytes : this.arena.usedBytes) + length <= ARENA_BYTES_MAX;
+  }
+
+  /** Adds a message and copies its body. `id` must be higher than all other IDs in the page. */
+  append(id: number, body: Buffer, record = NEW_RECORD): void {
+    const { context } = this;
+    this.ensureBodiesLoaded();
+    this.index.add(id - this.baseId, body.length, this.arena.append(body));
+    if (this.readyCount === 0) this.#readySince = context.now;
+    this.readyCount++;
+    this.#counts.add(STATES.ready, 1);
+    if (record !== NEW_RECORD) this.#applyState(this.index.slotCount - 1, record);
+    this.liveCount++;
+    this.#unstoredCount++;
+    this.bytes += body.length;
+    context.messageCount++;
+    context.dirtyBytes += MESSAGE_HEADER_BYTES + body.length;
+    this.#markDirty();
+  }
+
+  /** The page must have a ready message. */
+  firstReadySlot(): number {
+    return this.#readyCursor;
+  }
+
+  /** Returns the slot of the first ready message after `slot`, or -1. */
+  nextReadySlot(slot: number): number {
+    const { index } = this;
+    for (let candidate = slot + 1; candidate < index.slotCount; candidate++)
+      if (stateOf(index.get(candidate, STATE_BITS)) === STATES.ready) return candidate;
+    return -1;
+  }
+
+  /** Returns the slot of the message with this ID, or -1. */
+  findSlot(id: number): number {
+    const slot = this.index.find(id - this.baseId);
+    return slot !== -1 && this.index.get(slot, STATE_BITS) !== REMOVED_BITS ? slot : -1;
+  }
+
+  stateAt(slot: number): number {
+    return stateOf(this.index.get(slot, STATE_BITS));
+  }
+
+  /** Like `stateAt`, but returns `BLOCKED` for a message that waits for its message group. */
+  effectiveStateAt(slot: number): number {
+    const state = this.stateAt(slot);
+    return state === STATES.delayed && this.dueAt(slot) === BLOCKED_DUE_TIME ? BLOCKED : state;
+  }
+
+  idAt(slot: number): number {
+    return this.baseId + this.index.get(slot, ID_OFFSET);
+  }
+
+  lengthAt(slot: number): number {
+    return this.index.get(slot, BODY_LENGTH);
+  }
+
+  /** Returns a slice of the arena, which the caller must not modify. The page's bodies must be in memory. */
+  bodyAt(slot: number): Buffer {
+    return this.arena.slice(this.index.get(slot, BODY_OFFSET), this.index.get(slot, BODY_LENGTH));
+  }
+
+  recordAt(slot: number): StateRecord {
+    const { index } = this;
+    return {
+      bits: index.get(slot, STATE_BITS),
+      due: index.getTime(slot, DUE_TIME),
+      holder: index.getTime(slot, HOLDER),
+      expiry: index.getTime(slot, EXPIRY),
+    };
+  }
+
+  setState(slot: number, record: StateRecord): void {
+    this.#applyStateAndMarkDirty(slot, record);
+  }
+
+  /** Returns the slot of the message with the earliest timer on `clock`, or -1. */
+  earliestDueSlot(clock: TimerClock): number {
+    const { index } = this;
+    let earliestSlot = -1;
+    let due = Number.POSITIVE_INFINITY;
+    for (let slot = 0; slot < index.slotCount; slot++) {
+      const slotDue = index.getTime(slot, DUE_TIME);
+      if (slotDue === 0 || slotDue >= due || clockOf(this.stateAt(slot)) !== clock) continue;
+      earliestSlot = slot;
+      due = slotDue;
+    }
+    return earliestSlot;
+  }
+
+  /** The time at which the message's timer fires, in ms on the clock of its state. 0: no timer. */
+  dueAt(slot: number): number {
+    return this.index.getTime(slot, DUE_TIME);
+  }
+
+  /** Sets the page's timer on `clock`. Infinity cancels the timer. */
+  setTimer(clock: TimerClock, time: number): void {
+    const { queue, baseId } = this;
+    const timers = this.context.timers[clock];
+    if (this.#timerTimes[clock] < Number.POSITIVE_INFINITY) timers.delete([this.#timerTimes[clock], queue, baseId]);
+    this.#timerTimes[clock] = time;
+    if (time < Number.POSITIVE_INFINITY) timers.put([time, queue, baseId], this);
+  }
+
+  forEachInFlight(visit: (id: number, session: number) => void): void {
+    if (this.inFlightCount === 0) return;
+    for (let slot = 0; slot < this.index.slotCount; slot++)
+      if (this.stateAt(slot) === STATES.taken) visit(this.idAt(slot), this.index.getTime(slot, HOLDER));
+  }
+
+  /** How long the page has had ready messages, in ms. Can be too low if the page was loaded from the state store. */
+  readyAge(now: number): number {
+    if (this.#readySince === 0) this.#readySince = now;
+    return Math.max(0, now - this.#readySince);
+  }
+
+  remove(slot: number): void {
+    const { context } = this;
+    const length = this.lengthAt(slot);
+    this.#applyStateAndMarkDirty(slot, REMOVED_RECORD);
+    if (slot >= this.#storedSlots) {
+      // A message that is added and removed between two checkpoints is never written to the state store.
+      this.#unstoredCount--;
+      context.dirtyBytes -= MESSAGE_HEADER_BYTES + length;
+    }
+    this.liveCount--;
+    this.bytes -= length;
+    context.messageCount--;
+    if (slot === this.#firstLiveSlot) this.#firstLiveSlot = this.#nextLiveSlot(slot + 1);
+  }
+
+  /** Yields all messages in ID order. Evicted bodies are read from the state store, but are not cached. */
+  *messages(): IterableIterator<[id: number, body: Buffer, record: StateRecord]> {
+    const row = this.isEvicted ? this.#readBodiesRow() : undefined;
+    let bodyOffset = 0;
+    for (let slot = 0; slot < this.index.slotCount; slot++) {
+      const length = this.lengthAt(slot);
+      const bits = this.index.get(slot, STATE_BITS);
+      const body = () => (row === undefined ? this.bodyAt(slot) : row.bodies.subarray(bodyOffset, bodyOffset + length));
+      if (bits !== REMOVED_BITS) yield [this.idAt(slot), body(), bits === NEW_BITS ? NEW_RECORD : this.recordAt(slot)];
+      bodyOffset += length;
+    }
+  }
+
+  /** Disposes of a permanently empty page. Its memory is freed once a checkpoint in progress has written its rows. */
+  dispose(): void {
+    this.#isDisposed = true;
+    for (const clock of Object.values(CLOCKS)) this.setTimer(clock, Number.POSITIVE_INFINITY);
+    if (this.#storedSlots === 0) this.context.dirtyPages.delete(this);
+    if (this.#pendingChanges === undefined) this.#freeMemory();
+  }
+
+  /** True if the page is in the state store or in the checkpoint in progress. */
+  get isStored(): boolean {
+    return this.#storedSlots > 0;
+  }
+
+  /** True if the bodies are in memory and the state store has all of them. */
+  get isEvictable(): boolean {
+    return (
+      this.arena.allocatedBytes > 0 &&
+      this.#unstoredCount === 0 &&
+      this.#pendingChanges === undefined &&
+      !this.#isAwaitingFlush
+    );
+  }
+
+  evictBodies(): void {
+    this.arena.clear();
+    this.isEvicted = this.liveCount > 0;
+  }
+
+  /** Loads evicted bodies back into memory. Throws if the stored row is missing or does not match the index. */
+  ensureBodiesLoaded(): void {
+    if (!this.isEvicted) return;
+    const { index } = this;
+    const { bodies } = this.#readBodiesRow();
+    let bodyOffset = 0;
+    let start = 0;
+    for (let slot = 0; slot < this.#storedSlots; slot++) {
+      if (slot === this.#firstLiveSlot) start = bodyOffset;
+      index.set(slot, BODY_OFFSET, bodyOffset - start);
+      bodyOffset += this.lengthAt(slot);
+    }
+    this.arena.append(bodies.subarray(start));
+    this.isEvicted = false;
+  }
+
+  /** Builds the index from a stored bodies row. Throws if the row is malformed. */
+  load(value: Buffer, keepBodies: boolean): void {
+    const { index, context } = this;
+    const row = new BodiesRow(value);
+    index.reserve(row.count);
+    let bodyOffset = 0;
+    for (let slot = 0; slot < row.count; slot++) {
+      const length = row.bodyLengthAt(slot);
+      index.add(row.idOffsetAt(slot), length, bodyOffset);
+      bodyOffset += length;
+    }
+    this.liveCount = this.readyCount = this.#storedSlots = row.count;
+    this.#counts.add(STATES.ready, row.count);
+    this.bytes = bodyOffset;
+    context.messageCount += row.count;
+    this.#sealIfLarge();
+    if (keepBodies) this.arena.append(row.bodies);
+    else this.isEvicted = true;
+  }
+
+  /** Applies the page's stored states row. Throws if the row is malformed. */
+  loadStates(value: Buffer): void {
+    const { index, context } = this;
+    decodeStatesRow(value, this.#storedSlots, (slot, bits, due, holder, expiry) => {
+      if (bits !== NEW_BITS) this.#applyState(slot, { bits, due, holder, expiry });
+      if (bits !== REMOVED_BITS) return;
+      this.liveCount--;
+      this.bytes -= this.lengthAt(slot);
+      context.messageCount--;
+    });
+    this.#hasStatesRow = true;
+    this.#firstLiveSlot = this.#nextLiveSlot(0);
+    if (this.#firstLiveSlot === index.slotCount)
+      throw new Error('a row of message states marks all its messages as deleted, so it should not exist');
+  }
+
+  /** Captures the page's changes for a checkpoint. Returns true if there are rows to write. */
+  beginCheckpoint(): boolean {
+    const emptyStatesChange = this.#hasStatesRow ? 'delete' : 'none';
+    if (this.liveCount === 0 && this.#storedSlots > 0) {
+      this.#pendingChanges = new PageChanges(this, 0, 0, 'delete', emptyStatesChange);
+    } else if (this.#unstoredCount > 0 || this.#isSparse) {
+      this.index.compact();
+      this.#firstLiveSlot = 0;
+      this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(-1);
+      this.#storedSlots = this.index.slotCount;
+      this.#unstoredCount = 0;
+      this.#pendingChanges = new PageChanges(
+        this,
+        this.#storedSlots,
+        this.bytes,
+        'put',
+        this.#nonDefaultCount > 0 ? 'put' : emptyStatesChange,
+      );
+      this.#hasStatesRow = this.#nonDefaultCount > 0;
+      this.#sealIfLarge();
+    } else if (this.#hasChangedStates) {
+      this.#pendingChanges = new PageChanges(this, this.#storedSlots, 0, 'none', 'put');
+      this.#hasStatesRow = true;
+    }
+    this.#hasChangedStates = false;
+    return this.#pendingChanges !== undefined;
+  }
+
+  /** Writes the rows captured for the checkpoint until `out` is full. Returns true if all have been written. */
+  writeCheckpointRows(out: RowSink): boolean {
+    if (this.#pendingChanges?.writeRows(out) === false) return false;
+    this.#pendingChanges = undefined;
+    this.#isAwaitingFlush = true;
+    if (this.#isDisposed) this.#freeMemory();
+    return true;
+  }
+
+  onCheckpointFlushed(): void {
+    this.#isAwaitingFlush = false;
+  }
+
+  #applyStateAndMarkDirty(slot: number, record: StateRecord): void {
+    if (slot < this.#storedSlots) {
+      this.#pendingChanges?.captureStates();
+      this.#hasChangedStates = true;
+      this.context.dirtyBytes += DIRTY_BYTES_PER_STATE_CHANGE;
+      this.#markDirty();
+    }
+    this.#applyState(slot, record);
+  }
+
+  /** Stores a message's new state and updates all counts, without marking the page for the next checkpoint. */
+  #applyState(slot: number, { bits, due, holder, expiry }: StateRecord): void {
+    const { index, context } = this;
+    const oldBits = index.get(slot, STATE_BITS);
+    const oldState = stateOf(oldBits) === STATES.delayed ? this.effectiveStateAt(slot) : stateOf(oldBits);
+    const newState = stateOf(bits) === STATES.delayed && due === BLOCKED_DUE_TIME ? BLOCKED : stateOf(bits);
+    const [oldHolder, newHolder] = [
+      oldState === STATES.taken ? index.getTime(slot, HOLDER) : 0,
+      newState === STATES.taken ? holder : 0,
+    ];
+    if (oldHolder !== newHolder) context.inFlight.transfer(oldHolder, newHolder);
+    index.set(slot, STATE_BITS, bits);
+    if (index.hasTimes || due + holder + expiry > 0) {
+      index.setTime(slot, DUE_TIME, due);
+      index.setTime(slot, HOLDER, holder);
+      index.setTime(slot, EXPIRY, expiry);
+      const clock = clockOf(newState);
+      if (due > 0 && due < this.#timerTimes[clock]) this.setTimer(clock, due);
+    }
+    const nonDefaultDelta = Number(isNonDefault(bits)) - Number(isNonDefault(oldBits));
+    this.#nonDefaultCount += nonDefaultDelta;
+    context.nonDefaultCount += nonDefaultDelta;
+    if (oldState === newState) return;
+    if (oldState === STATES.dead) this.#counts.adjustDeadLetters(-1, -this.lengthAt(slot));
+    else if (newState === STATES.dead) this.#counts.adjustDeadLetters(1, this.lengthAt(slot));
+    this.#counts.add(oldState, -1);
+    this.#counts.add(newState, 1);
+    this.inFlightCount += Number(newState === STATES.taken) - Number(oldState === STATES.taken);
+    const isReady = newState === STATES.ready;
+    if (!isReady && oldState !== STATES.ready) return;
+    if (isReady && this.readyCount === 0) this.#readySince = this.context.now;
+    this.readyCount += isReady ? 1 : -1;
+    if (isReady) this.#readyCursor = Math.min(this.#readyCursor, slot);
+    else if (slot === this.#readyCursor)
+      this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(slot);
+  }
+
+  /** True if so few messages remain that the stored bodies row should be rewritten. */
+  get #isSparse(): boolean {
+    return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlots * SPARSE_RATIO;
+  }
+
+  /** Returns the first slot at or after `slot` whose message is not removed, or the slot count if there is none. */
+  #nextLiveSlot(slot: number): number {
+    const { index } = this;
+    let candidate = slot;
+    while (candidate < index.slotCount && index.get(candidate, STATE_BITS) === REMOVED_BITS) candidate++;
+    return candidate;
+  }
+
+  #markDirty(): void {
+    const { context } = this;
+    if (this.#dirtyGeneration === context.generation) return;
+    this.#dirtyGeneration = context.generation;
+    context.dirtyPages.add(this);
+  }
+
+  #sealIfLarge(): void {
+    this.#isSealed =
+      this.#storedSlots >= PAGE_MESSAGES_MAX * SEAL_FILL_RATIO || this.bytes >= ARENA_BYTES_MAX * SEAL_FILL_RATIO;
+  }
+
+  #freeMemory(): void {
+    this.arena.clear();
+    this.index.clear();
+  }
+
+  /** Throws if the stored row is missing or does not match the index, which indicates corruption beyond this page. */
+  #readBodiesRow(): BodiesRow {
+    const { queue, baseId } = this;
+    const value = this.context.readRow(encodePageKey(queue, baseId, ROW_KIND.bodies));
+    if (value === undefined)
+      throw new Error(`the message page at ${baseId} of queue ${queue} is neither in memory nor in the state store`);
+    const row = new BodiesRow(value);
+    if (row.count !== this.#storedSlots)
+      throw new Error(
+        `the message page at ${baseId} of queue ${queue} should have ${this.#storedSlots} messages, but the state store has ${row.count}`,
+      );
+    for (let slot = 0; slot < row.count; slot++) {
+      const length = this.lengthAt(slot);
+      if (row.idOffsetAt(slot) !== this.index.get(slot, ID_OFFSET) || row.bodyLengthAt(slot) !== length)
+        throw new Error(
+          `message ${this.idAt(slot)} of queue ${queue} has ${length} bytes, but in the state store` +
+            ` message ${baseId + row.idOffsetAt(slot)} has ${row.bodyLengthAt(slot)}`,
+        );
+    }
+    return row;
+  }
+}
+
+function clockOf(state: number): TimerClock {
+  return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;
+}
+
+/** True if the one-bit format of the states row (new or removed) cannot represent the state. */
+function isNonDefault(bits: number): boolean {
+  return bits !== REMOVED_BITS && bits !== NEW_BITS;
+}

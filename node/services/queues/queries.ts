@@ -1,0 +1,211 @@
+/** Read-only operations that inspect queues, messages and schedules. */
+
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { toPositional } from '../../../protocol/schema/services/queue-settings.js';
+import { BASIC_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { matchesGlob } from '../../engine/glob.js';
+import { ListingScope } from '../../engine/listing-scope.js';
+import { listAllOrReject, ResponsePage } from '../../engine/paging.js';
+import { RULES_V4 } from '../../engine/rules.js';
+import type { Instant, Outcome } from '../../engine/service.js';
+import { compareStrings } from '../../engine/tables/table-keys.js';
+import type { WaitQueues } from '../../engine/wait-queues.js';
+import { BLOCKED_DUE_TIME, failuresOf } from '../messages/state-bits.js';
+import type { LastJobEvent } from './events.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
+import type { Schedules } from './schedules.js';
+import { BASIC_STATE_MASKS, basicStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+
+const ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
+export const RESPONSE_BYTES_MAX = 500_000;
+const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
+
+/**
+ * Returns rows of [id, state, body, deliveries, failures, ms until the state changes, reason, priority]. Unless
+ * `allStates` is true, blocked messages are reported as `delayed`.
+ */
+export function peekMessages(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  argument: ArgumentOf<'queue.peek'>,
+  allStates: boolean,
+  now: Instant,
+): unknown[] {
+  const [state, fromPriority, id, limit] = argument;
+  const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : BASIC_STATE_MASKS)[state];
+  const responsePage = new ResponsePage(Math.min(limit, ROWS_MAX));
+  let bytes = 0;
+  for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
+    const { page } = location;
+    // An evicted body costs a read of its whole page from the state store, which delays all other requests.
+    bytes += page.isEvicted && !isFencedRead(now) ? page.bytes : page.lengthAt(location.slot);
+    if (responsePage.isFull || (responsePage.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
+    const body = location.backlog.bodyOf(page, location.slot);
+    const { bits, due } = page.recordAt(location.slot);
+    const stateName = allStates ? stateNameAt(location) : basicStateName(bits);
+    const left_ms =
+      stateName === 'ready' || due === BLOCKED_DUE_TIME
+        ? 0
+        : Math.max(0, due - (stateName === 'taken' ? now.time : now.date));
+    const reason = lifecycle.deadLetterReasons.reasonOf(queue, location.id);
+    const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
+    responsePage.add([location.id, stateName, body, deliveries, failuresOf(bits), left_ms, reason, priority]);
+  }
+  return responsePage.rows;
+}
+
+/** Returns whether the job has ended (is a dead letter or is gone), and its last retained event. */
+export function getJobStatus(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  id: number,
+  now: Instant,
+): [hasEnded: boolean, LastJobEvent | null] {
+  const location = lifecycle.messages.find(queue)?.find(id);
+  const hasEnded = location === undefined ? id <= lifecycle.ids.last(queue) : stateNameAt(location) === 'dead';
+  const lastEvent = lifecycle.events.lastEventOf(queue, id, now.date);
+  const [event] = lastEvent ?? [];
+  // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
+  const isOutdated = now.rules >= RULES_V4 && event === 'dead' && !hasEnded;
+  return [hasEnded, isOutdated ? null : lastEvent];
+}
+
+/** The current state of a queue, for the node status. */
+export interface QueueView {
+  readonly name: string;
+  readonly ready: number;
+  /** Number of delayed messages, including those that are blocked by their message group. */
+  readonly delayed: number;
+  /** Number of messages that are blocked by their message group. Omitted if 0. */
+  readonly blocked?: number;
+  readonly taken: number;
+  readonly dead: number;
+  /** The queue's last message ID, which approximates the number of messages ever produced. */
+  readonly came: number;
+  /** Latest progress percentages of running jobs. Omitted if no job has reported progress. */
+  readonly progress?: readonly number[];
+  /** Sessions that have in-flight messages from the queue, or are waiting for messages. */
+  readonly sessions: readonly number[];
+}
+
+export function toQueueView(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): QueueView {
+  const [ready = 0, delayed = 0, taken = 0, dead = 0] = BASIC_STATES.map((state) =>
+    lifecycle.countInStates(name, BASIC_STATE_MASKS[state]),
+  );
+  const progress = lifecycle.events.recentProgress(name);
+  const sessions = workerSessionsOf(lifecycle, waiters, name);
+  const blocked = lifecycle.countInStates(name, STATE_MASKS.blocked);
+  const counts = {
+    name,
+    ready,
+    delayed,
+    ...(blocked > 0 && { blocked }),
+    taken,
+    dead,
+    came: lifecycle.ids.last(name),
+    sessions,
+  };
+  return progress.length === 0 ? counts : { ...counts, progress };
+}
+
+function workerSessionsOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): number[] {
+  const workers = new Set<number>();
+  lifecycle.messages.find(name)?.forEachInFlight((session) => workers.add(session));
+  for (const { session } of waiters.waitersFor(name)) workers.add(session);
+  return [...workers];
+}
+
+/** Returns one row per queue, sorted by name: the name, the fields of `queueStatsRow`, and the blocked count. */
+export function listQueues(
+  lifecycle: MessageLifecycle,
+  waiters: WaitQueues,
+  schedules: Schedules,
+  argument: ArgumentOf<'queue.list'>,
+  now: Instant,
+  scope = ListingScope.ALL,
+): unknown[] {
+  const [glob, after, limit] = argument;
+  const names = new Set([...waiters.names(), ...lifecycle.settings.configuredQueues()]);
+  for (const { name } of lifecycle.messages.nonEmptyQueues()) names.add(name);
+  if (now.rules >= RULES_V4)
+    for (const name of [
+      ...schedules.queueNames(),
+      ...lifecycle.events.retainingQueues(),
+      ...lifecycle.rates.limitedQueues(),
+    ])
+      names.add(name);
+  const matching = [...names]
+    .filter((name) => name > after && scope.has(name) && (glob === '' || matchesGlob(name, glob)))
+    .sort(compareStrings);
+  const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+  for (const name of matching)
+    if (
+      page.isFull ||
+      !page.add([name, ...queueStatsRow(lifecycle, waiters, name, now), ...blockedCountField(lifecycle, name, now)])
+    )
+      break;
+  return page.rows;
+}
+
+/** Returns all requested stack traces or an error, because clients match them to IDs by position. */
+export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
+  const traces = ids.map((id) => lifecycle.deadLetterReasons.stackOf(queue, id));
+  return listAllOrReject(traces, ids.length, 'request fewer stack traces at a time');
+}
+
+/** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
+export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
+  const counts = BASIC_STATES.map((state) => lifecycle.countInStates(name, BASIC_STATE_MASKS[state]));
+  const age = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
+  return [
+    ...counts,
+    age,
+    workerSessionsOf(lifecycle, waiters, name).length,
+    toPositional(lifecycle.settings.get(name)),
+  ];
+}
+
+/** The last field of `queue.list` and `queue.find`. Only under `RULES_V4`, because fenced reads store responses. */
+export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rules }: Instant): number[] {
+  return rules >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
+}
+
+/** Returns rows of [name, body, priority, cron, time zone, every_ms, skips, ms until the next run or null]. */
+export function listSchedules(
+  schedules: Schedules,
+  queue: string,
+  [after, limit]: ArgumentOf<'queue.schedules'>,
+  now: Instant,
+): unknown[] {
+  const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+  let bytes = 0;
+  for (const [
+    name,
+    { body, priority, cron, timezone, every_ms, skipsMissed, wallPlan },
+    left_ms,
+  ] of schedules.listForQueue(queue, after, now)) {
+    bytes += body.length;
+    if (page.isFull || (page.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
+    page.add([
+      name,
+      body,
+      priority,
+      cron,
+      timezone,
+      every_ms,
+      skipsMissed,
+      left_ms,
+      ...(wallPlan?.problem ? [wallPlan.problem] : []),
+    ]);
+  }
+  return page.rows;
+}
+
+/**
+ * True for a fenced read, which runs as a log entry. Its response is replicated state, so it must not depend on data
+ * that is local to this replica, such as which bodies are in memory or how long messages have been ready.
+ */
+function isFencedRead(now: Instant): boolean {
+  return 'index' in now;
+}

@@ -1,0 +1,124 @@
+/** Tracks the deliveries that sessions have not confirmed yet, and the requests of waiting consumers. */
+import { flag, list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { pairKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+
+/**
+ * How a command consumes messages. `dequeue`: one message, deleted immediately. `take` (one message) and `takeAll`
+ * (several): deleted once the session confirms the response. `work`: several, which the worker must acknowledge.
+ */
+export const CONSUME_MODES = { dequeue: 0, take: 1, takeAll: 2, work: 3 } as const;
+
+export interface ConsumeRequest {
+  readonly mode: number;
+  readonly messages_max: number;
+  readonly visibility_ms: number;
+}
+
+export interface UnconfirmedDelivery {
+  readonly queue: string;
+  readonly request: ConsumeRequest;
+  /** Flattened (message ID, delivery number) pairs. Empty if the command is waiting, or was already confirmed. */
+  readonly messages: readonly number[];
+  /** True if the command waited. It is then confirmed individually, not by a cumulative confirmation. */
+  readonly waited: boolean;
+}
+
+const NO_MESSAGES: readonly number[] = [];
+const NO_DELIVERIES: readonly UnconfirmedDelivery[] = [];
+const CONFIRMED_PLACEHOLDER: UnconfirmedDelivery = {
+  queue: '',
+  request: { mode: CONSUME_MODES.take, messages_max: 0, visibility_ms: 0 },
+  messages: NO_MESSAGES,
+  waited: false,
+};
+
+const DELIVERY_FIELDS = tuple(text(LIMITS.name_length_max), u32, u32, u32, list(u53, LIMITS.items_max), flag);
+const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
+  pack: ({ queue, request: { mode, messages_max, visibility_ms }, messages, waited }) => [
+    queue,
+    mode,
+    messages_max,
+    visibility_ms,
+    messages,
+    waited,
+  ],
+  unpack(packed) {
+    const [queue, mode, messages_max, visibility_ms, messages, waited] = DELIVERY_FIELDS.check(packed);
+    return { queue, request: { mode, messages_max, visibility_ms }, messages, waited };
+  },
+  since: 3,
+};
+
+/** Keyed by (session, sequence number). Bounded by the limit on a session's unconfirmed responses. */
+export class UnconfirmedDeliveries {
+  readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
+  /** Derived index: for each session, the ascending sequence numbers of its commands that did not wait. */
+  readonly #immediateBySession = new Map<number, number[]>();
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
+  }
+
+  restored(): void {
+    for (const [[session, lane], { waited }] of this.#table.scan()) if (!waited) this.#indexImmediate(session, lane);
+  }
+
+  get(session: number, lane: number): UnconfirmedDelivery | undefined {
+    return this.#table.size === 0 ? undefined : this.#table.get([session, lane]);
+  }
+
+  /** A session's commands must be added in ascending sequence number, except for commands that waited. */
+  put(session: number, lane: number, delivery: UnconfirmedDelivery): void {
+    this.#table.put([session, lane], delivery);
+    if (!delivery.waited) this.#indexImmediate(session, lane);
+  }
+
+  delete(session: number, lane: number): void {
+    if (this.#table.size > 0) this.#table.delete([session, lane]);
+  }
+
+  /** Clears a confirmed command that did not wait. Its row stays, to distinguish it from one that got no messages. */
+  markConfirmed(session: number, lane: number): void {
+    this.#table.put([session, lane], CONFIRMED_PLACEHOLDER);
+  }
+
+  /** Removes and returns the deliveries to commands that did not wait, up to the given sequence number. */
+  removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
+    const sequenceNumbers = this.#immediateBySession.get(session);
+    if (sequenceNumbers === undefined) return NO_DELIVERIES;
+    const deliveries: UnconfirmedDelivery[] = [];
+    const count = sequenceNumbers.findIndex((sequence) => sequence > lane);
+    for (const sequence of sequenceNumbers.splice(0, count === -1 ? sequenceNumbers.length : count)) {
+      const delivery = this.#table.get([session, sequence]);
+      this.#table.delete([session, sequence]);
+      if (delivery !== undefined) deliveries.push(delivery);
+    }
+    if (sequenceNumbers.length === 0) this.#immediateBySession.delete(session);
+    return deliveries;
+  }
+
+  /** Removes and returns all unconfirmed deliveries of these sessions. */
+  removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
+    // The index can still have sequence numbers whose rows were deleted, so check both.
+    if (this.#table.size === 0 && this.#immediateBySession.size === 0) return [];
+    const deliveries: UnconfirmedDelivery[] = [];
+    for (const session of sessions) {
+      for (const [key, delivery] of this.#table.scan([session, 0], [session + 1, 0])) {
+        this.#table.delete(key);
+        deliveries.push(delivery);
+      }
+      this.#immediateBySession.delete(session);
+    }
+    return deliveries;
+  }
+
+  #indexImmediate(session: number, lane: number): void {
+    const sequenceNumbers = this.#immediateBySession.get(session);
+    if (sequenceNumbers === undefined) this.#immediateBySession.set(session, [lane]);
+    else sequenceNumbers.push(lane);
+  }
+}

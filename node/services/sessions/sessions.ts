@@ -1,0 +1,219 @@
+/** The session service of the coordination group `c`. Only log entries open and end sessions. */
+
+import { encode } from '../../../protocol/encoding/codec.js';
+import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { isCacheClient, nodeOfCache } from '../../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
+import { isPrintable } from '../../../protocol/util/printable.js';
+import { FALSE_VALUE, TRUE_VALUE, writeInteger } from '../../engine/fast-codec.js';
+import type { InternalEntry } from '../../engine/log-entries.js';
+import {
+  type Command,
+  type Effects,
+  type Handlers,
+  type Outcome,
+  type Position,
+  type ResourceUsage,
+  rejection,
+  result,
+  type Service,
+} from '../../engine/service.js';
+import { numberRow, plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { numberKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+
+export interface OpenSession {
+  /** Index of the log entry that opened the session. */
+  readonly id: number;
+  /** The name that the client chose for itself. */
+  readonly client: string;
+  readonly ttl_ms: number;
+  /** Cluster time at which the session was opened, in ms. */
+  readonly openedAt: number;
+}
+
+const SESSION = tuple(text(LIMITS.name_length_max), u53, u53);
+export const SESSION_ROW: RowCodec<number, OpenSession> = {
+  pack: ({ client, ttl_ms, openedAt }) => [client, ttl_ms, openedAt],
+  unpack(packed, id) {
+    const [client, ttl_ms, openedAt] = SESSION.check(packed);
+    return { id, client, ttl_ms, openedAt };
+  },
+};
+
+const { limits } = SESSION_SERVICE;
+
+/** From this entry format version on, `session.close` lets a cache's session expire instead of ending it. */
+export const DEFERRED_CLOSE_SINCE = 2;
+
+/** From this entry format version on, `session.open` records the session's user. */
+export const SESSION_USER_SINCE = 3;
+
+const USER_ROW = { ...plainRow(text(LIMITS.name_length_max)), since: 4 };
+
+/** Provides the current session service. Installing a snapshot replaces that service, so do not cache it. */
+export interface SessionsProvider {
+  readonly sessions: SessionService;
+}
+
+/** The open sessions. Keepalives are not logged: the leader tracks the TTLs and proposes `expire` entries. */
+export class SessionService implements Service<typeof SESSION_SERVICE> {
+  readonly declaration = SESSION_SERVICE;
+  readonly #table: Table<number, OpenSession>;
+  /** Sessions that can no longer be renewed (closed caches, removed users) -> index of the entry that marked them. */
+  readonly #expiring: Table<number, number>;
+  /** Sessions of ordinary clients that are named like a node's cache -> index of the entry that opened them. */
+  readonly #cacheLookalikes: Table<number, number>;
+  /** The user of each authenticated session. Ownership must be checked because session IDs can be guessed. */
+  readonly #users: Table<number, string>;
+  readonly #byUser = new Map<string, Set<number>>();
+  readonly #sessions_max: number;
+  readonly handlers: Handlers<typeof SESSION_SERVICE> = {
+    'session.open': (argument, command, at) => this.#open(argument, command, at),
+    'session.close': ([id], { session }, at, effects) =>
+      result(this.#close(id, session, at, effects) ? TRUE_VALUE : FALSE_VALUE),
+    'session.list': () => {
+      const first = [...this.all()].slice(0, limits.session_rows_max.value);
+      return result(encode(first.map(({ id, client, ttl_ms }) => [id, client, ttl_ms, id])));
+    },
+  };
+
+  constructor(tables: Tables, sessions_max: number = limits.sessions_max.value) {
+    this.#table = tables.open('sessions', numberKey, SESSION_ROW);
+    this.#expiring = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
+    this.#cacheLookalikes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
+    this.#users = tables.open('sessions.users', numberKey, USER_ROW);
+    this.#sessions_max = sessions_max;
+  }
+
+  onRestored(): void {
+    for (const [id, user] of this.#users.scan()) this.#indexByUser(id, user);
+  }
+
+  get size(): number {
+    return this.#table.size;
+  }
+
+  isOpen(id: number): boolean {
+    return this.#table.get(id) !== undefined;
+  }
+
+  /** Returns the user who opened the session, or '' if no login was required. */
+  userOf(id: number): string {
+    return this.#users.get(id) ?? '';
+  }
+
+  /** Returns the IDs of a user's open sessions, in ascending order. */
+  sessionsOf(user: string): number[] {
+    return [...(this.#byUser.get(user) ?? [])];
+  }
+
+  /**
+   * Stops the renewal of a removed user's sessions. The leader ends them right after it logs the revocation. If they
+   * ended here, their clients would not be notified of the revocation.
+   */
+  stopRenewals(user: string, at: Position): void {
+    for (const id of this.sessionsOf(user)) if (!this.isExpiring(id)) this.#expiring.put(id, at.index);
+  }
+
+  /** True if the session can no longer be renewed. */
+  isExpiring(id: number): boolean {
+    return this.#expiring.get(id) !== undefined;
+  }
+
+  /**
+   * True if session `by` must let the cache session `id` expire instead of ending it, because a cache serves hits until
+   * its own lease runs out. A cache of the same name can end it immediately, as it knows that its predecessor is gone.
+   */
+  shouldDeferClose(id: number, by: number): boolean {
+    const client = this.#table.get(id)?.client ?? '';
+    const isCache = isCacheClient(client) && !this.#isCacheLookalike(id);
+    return isCache && id !== by && (this.#table.get(by)?.client !== client || this.#isCacheLookalike(by));
+  }
+
+  /** Yields each open session's ID, with the node whose cache owns the session, if any. */
+  *allWithNodes(from = 0): IterableIterator<{ readonly id: number; readonly node: string | undefined }> {
+    for (const { id } of this.all(from)) yield { id, node: this.nodeOf(id) };
+  }
+
+  /** Returns the node whose cache owns the session; undefined if the session has ended or is not a node's cache. */
+  nodeOf(id: number): string | undefined {
+    return this.#isCacheLookalike(id) ? undefined : nodeOfCache(this.#table.get(id)?.client ?? '');
+  }
+
+  find(id: number): OpenSession | undefined {
+    return this.#table.get(id);
+  }
+
+  /** Yields the open sessions in ascending order of ID. */
+  *all(from = 0): IterableIterator<OpenSession> {
+    for (const [, session] of this.#table.scan(from)) yield session;
+  }
+
+  /** Ends the sessions whose TTL has passed. Some may have been closed since the entry was proposed. */
+  applyInternalEntry(entry: InternalEntry, _at: Position, effects: Effects): boolean {
+    if (entry.kind !== 'expire') return false;
+    for (const id of entry.sessions) this.#end(id, effects);
+    return true;
+  }
+
+  resourceUsage(): ResourceUsage {
+    return { sessions: { held: this.#table.size, limit: this.#sessions_max } };
+  }
+
+  #open([client, ttl_ms]: ArgumentOf<'session.open'>, command: Command, at: Position): Outcome {
+    if (command.session !== 0) return rejection('INVALID', 'session.open must not be sent within a session');
+    const { ttl_ms_min, ttl_ms_max } = LIMITS;
+    if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max) {
+      return rejection('INVALID', `the session TTL must be ${ttl_ms_min} to ${ttl_ms_max} ms`);
+    }
+    if (client.length === 0 || !isPrintable(client)) return rejection('INVALID', CLIENT_NAME_RULE);
+    if (this.#table.size >= this.#sessions_max) {
+      return rejection('OVERLOADED', `session limit reached (${this.#sessions_max} per cluster): close unused clients`);
+    }
+    this.#table.put(at.index, { id: at.index, client, ttl_ms, openedAt: at.time });
+    // Node caches of earlier releases do not send `CACHE_SESSION_MARKER`, so this check starts once all nodes are
+    // upgraded.
+    if (at.hasTimestamp && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
+      this.#cacheLookalikes.put(at.index, at.index);
+    const { principal = '' } = command;
+    if (principal !== '' && (at.version === undefined || at.version >= SESSION_USER_SINCE)) {
+      this.#users.put(at.index, principal);
+      this.#indexByUser(at.index, principal);
+    }
+    return result(writeInteger(at.index));
+  }
+
+  #indexByUser(id: number, user: string): void {
+    this.#byUser.set(user, (this.#byUser.get(user) ?? new Set<number>()).add(id));
+  }
+
+  #isCacheLookalike(id: number): boolean {
+    return this.#cacheLookalikes.size > 0 && this.#cacheLookalikes.get(id) !== undefined;
+  }
+
+  #close(id: number, by: number, at: Position, effects: Effects): boolean {
+    // The first release had no caches, and ended every closed session immediately.
+    const canDefer = at.version === undefined || at.version >= DEFERRED_CLOSE_SINCE;
+    if (!canDefer || !this.shouldDeferClose(id, by)) return this.#end(id, effects);
+    if (!this.isExpiring(id)) this.#expiring.put(id, at.index);
+    return true;
+  }
+
+  #end(id: number, effects: Effects): boolean {
+    this.#expiring.delete(id);
+    this.#cacheLookalikes.delete(id);
+    const user = this.userOf(id);
+    const userSessions = this.#byUser.get(user);
+    if (userSessions?.delete(id) && userSessions.size === 0) this.#byUser.delete(user);
+    this.#users.delete(id);
+    if (!this.#table.delete(id)) return false;
+    effects.endSession(id);
+    return true;
+  }
+}
+
+const CLIENT_NAME_RULE = `a client name must have 1 to ${LIMITS.name_length_max} characters and no control characters`;

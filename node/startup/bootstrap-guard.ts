@@ -1,0 +1,88 @@
+/**
+ * Keeps a node with an empty data directory from bootstrapping its cluster a second time. The peer handshake protects a
+ * cluster with several initial members. A node that bootstraps alone needs no consent, so the evidence of its first
+ * start must be outside the data directory.
+ */
+import { appendFileSync, existsSync, readFileSync, statSync } from 'node:fs';
+import { ConcordError } from '../../protocol/errors.js';
+import type { NodeConfig, ResolvedConfig } from '../config/config.js';
+import { identityPath } from '../storage/identity.js';
+
+/** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
+export const SETUP_HEADER = '# Written by `concord-node setup`.';
+
+type NodeLocation = Pick<NodeConfig, 'id' | 'data'>;
+
+export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
+  return (peers.has(id) || from !== '') && !existsSync(identityPath(data));
+}
+
+/** @throws ConcordError BAD_CONFIG if the node would bootstrap a cluster that was bootstrapped before */
+export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config' | 'origins'>): void {
+  if (existsSync(identityPath(config.data))) return;
+  const isFromSetup = (origin: string) => readIfPossible(origin).startsWith(SETUP_HEADER);
+  if (isFromSetup(origins.data) && !existsSync(config.data))
+    throw lostDataError(config, 'that directory, which `concord-node setup` created, is missing');
+  if (!wouldBootstrap(config)) return;
+  if ([origins.peers, origins.from].some(isFromSetup) && (origins.bootstrap === 'default' || !config.bootstrap))
+    throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
+  if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
+  if (config.from !== '' && wasRestored(config)) {
+    const advice = `To restore the backup again as a new cluster, delete ${restoreRecordPath(config.from)}.`;
+    throw lostDataError(config, `${config.from} was already restored there`, advice);
+  }
+}
+
+/** Creates the error for a node that has lost its data. `evidence` states why the node cannot be new. */
+export function lostDataError({ id, data }: NodeLocation, evidence: string, advice?: string): ConcordError {
+  const lines = [
+    `${id} has no data in ${data}, and ${evidence}. If its disk is not mounted, mount it. If the data is lost:`,
+    `  1. On another node, run \`concord remove ${id} --force --yes\`.`,
+    '  2. On a machine from `concord-node setup`, run `concord-node reset --yes`, and then the line that `concord invite`',
+    '     prints on another node. In a container, restart the node. Otherwise, start it with an empty data directory,',
+    '     a new --id, and --join instead of --peers or --from.',
+    'If no majority is left, see `concord-node recover --help`, or restore a backup.',
+  ];
+  return new ConcordError('BAD_CONFIG', [...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
+}
+
+/** Adds the replacement procedure to an error with which the cluster rejected a node that lost its data. */
+export function explainLostData(error: Error, location: NodeLocation): Error {
+  if (!(error instanceof ConcordError)) return error;
+  const isLost = error.code === 'NAME_TAKEN' || (error.code === 'UNKNOWN_MEMBER' && /was lost/.test(error.message));
+  return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
+}
+
+/** Records the restore next to the backup, in case `from` stays configured. Returns false if it cannot write. */
+export function recordRestore(config: NodeLocation & Pick<NodeConfig, 'from'>): boolean {
+  try {
+    // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
+    const isFile = statSync(config.from, { throwIfNoEntry: false })?.isFile() === true;
+    if (!isFile || /^\/(dev\/(stdin|fd\/)|proc\/)/.test(config.from) || wasRestored(config)) return true;
+    appendFileSync(restoreRecordPath(config.from), restoreRecordLine(config), { flush: true });
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function wasRestored(config: NodeLocation & Pick<NodeConfig, 'from'>): boolean {
+  return readIfPossible(restoreRecordPath(config.from)).includes(restoreRecordLine(config));
+}
+
+function restoreRecordPath(backup: string): string {
+  return `${backup}.restored`;
+}
+
+function restoreRecordLine({ id, data }: NodeLocation): string {
+  return `${JSON.stringify({ id, data })}\n`;
+}
+
+/** Returns '' unless the path is a readable regular file, because reading a pipe could block. */
+function readIfPossible(path: string): string {
+  try {
+    return statSync(path).isFile() ? readFileSync(path, 'utf8') : '';
+  } catch {
+    return '';
+  }
+}

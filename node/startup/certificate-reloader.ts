@@ -1,0 +1,239 @@
+/**
+ * Reloads a node's certificate files every minute, because rotation replaces them one at a time. The old files stay in
+ * use until the new ones match each other. If the cluster generated its own certificate, the node also replaces the
+ * files itself when an operator renews it.
+ */
+import { randomBytes } from 'node:crypto';
+import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { ConcordError } from '../../protocol/errors.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { describeAuthorities, joinNames, type NodeAuthorities } from '../../protocol/tls/authorities.js';
+import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
+import { validFromMs, validToMs } from '../../protocol/tls/chain.js';
+import {
+  type Credentials,
+  extractCertificates,
+  type PemFiles,
+  parseCredentials,
+} from '../../protocol/tls/credentials.js';
+import type { TlsNetwork } from '../../protocol/tls/network.js';
+import { decodePem } from '../../protocol/tls/pem.js';
+import type { NodeCertificate } from '../environment/environment.js';
+import { isInvitation, type User } from '../services/users/users.js';
+
+const RELOAD_INTERVAL_MS = 60_000;
+const CLOCK_MARGIN_MS = 100;
+/** Time for the response to a certificate replacement to be sent, before untrusted connections are closed. */
+const DISCONNECT_DELAY_MS = 1000;
+/** Replacing the files in this order keeps the three consistent with each other at every moment. */
+const PEM_FILE_NAMES = ['ca', 'cert', 'key'] as const;
+
+export interface CertificateHandlers {
+  onChanged(credentials: Credentials, previous: Credentials): void;
+  /** The files are unusable, so the previous certificate stays in use. Called once for each cause. */
+  onInvalid(error: Error): void;
+}
+
+/** Reads and validates the files. Returns null if the paths are ''. @throws ConcordError BAD_CONFIG */
+export async function readCertificates(paths: CertificatePaths): Promise<Credentials | null> {
+  if (paths.cert === '') return null;
+  try {
+    return await validateCredentials(readCredentials(paths));
+  } catch (error) {
+    throw new ConcordError('BAD_CONFIG', `certificates: ${(error as Error).message}`);
+  }
+}
+
+/** Imports TLS lazily, so that a node without a certificate never loads it. */
+async function validateCredentials(credentials: Credentials): Promise<Credentials> {
+  const { checkCredentials } = await import('../../protocol/tls/self-check.js');
+  await checkCredentials(credentials);
+  return credentials;
+}
+
+/** Returns the next time after `now` at which a certificate becomes valid or expires, in ms since 1970. */
+function nextValidityChange({ cert, ca }: PemFiles, now: number): number {
+  const times = extractCertificates(cert + ca).flatMap((certificate) => [
+    validFromMs(certificate),
+    validToMs(certificate),
+  ]);
+  return Math.min(...times.filter((time) => time > now));
+}
+
+export class CertificateReloader implements NodeCertificate {
+  readonly #paths: CertificatePaths;
+  readonly #network: TlsNetwork;
+  readonly #handlers: CertificateHandlers;
+  #reloadError: string | null = null;
+  /** When the current files must be validated again even if unchanged, in ms since 1970. */
+  #revalidate_at: number;
+  readonly #previousRoots = new Set<string>();
+  #timer: NodeJS.Timeout | undefined;
+  /** Checks and replacements run one at a time, so that an older result never overwrites a newer one. */
+  #queue: Promise<unknown> = Promise.resolve();
+
+  /** Starts checking the files periodically, for the lifetime of the process. */
+  constructor(paths: CertificatePaths, network: TlsNetwork, handlers: CertificateHandlers) {
+    this.#paths = paths;
+    this.#network = network;
+    this.#handlers = handlers;
+    this.#revalidate_at = nextValidityChange(network.files, Date.now());
+    this.#schedule(this.#revalidate_at);
+  }
+
+  get name(): string {
+    return this.#network.name;
+  }
+
+  get expires_at(): number {
+    return this.#network.expires_at;
+  }
+
+  get files(): PemFiles {
+    return this.#network.files;
+  }
+
+  get authorities(): NodeAuthorities {
+    return describeAuthorities(this.#network.credentials, Date.now(), [...this.#previousRoots]);
+  }
+
+  get rejectionReason(): string | null {
+    return this.#reloadError;
+  }
+
+  /** Checks the certificate files now. Never rejects. */
+  reload(): Promise<void> {
+    return this.#enqueue(() => this.#reloadNow());
+  }
+
+  #enqueue(task: () => Promise<void>): Promise<void> {
+    const result = this.#queue.then(task);
+    this.#queue = result.catch(() => {});
+    return result;
+  }
+
+  async #reloadNow(): Promise<void> {
+    const now = Date.now();
+    let next_at = this.#revalidate_at;
+    try {
+      const pemFiles = await this.#readFiles();
+      const previous = this.#network.credentials;
+      const isChanged = PEM_FILE_NAMES.some((name) => pemFiles[name] !== previous[name]);
+      if (isChanged || now >= this.#revalidate_at) {
+        const credentials = parseCredentials(pemFiles, this.#paths.tls_name, now);
+        next_at = nextValidityChange(pemFiles, now);
+        this.#network.setCredentials(await validateCredentials(credentials));
+        this.#revalidate_at = next_at;
+        if (!credentials.rootId.equals(previous.rootId)) this.#previousRoots.add(previous.rootId.toString('hex'));
+        if (isChanged || credentials.chain !== previous.chain) this.#handlers.onChanged(credentials, previous);
+      }
+      this.#reloadError = null;
+    } catch (error) {
+      const { message } = error as Error;
+      if (message !== this.#reloadError) this.#handlers.onInvalid(error as Error);
+      this.#reloadError = message;
+    }
+    this.#schedule(next_at > now ? next_at : Number.POSITIVE_INFINITY);
+  }
+
+  /** Schedules the next check in a minute, or at `time` if that is sooner. */
+  #schedule(time: number): void {
+    clearTimeout(this.#timer);
+    // OpenSSL's clock has a resolution of one second, and can lag behind `Date.now`.
+    const delay_ms = Math.min(RELOAD_INTERVAL_MS, Math.max(0, time - Date.now()) + CLOCK_MARGIN_MS);
+    this.#timer = setTimeout(() => void this.reload(), delay_ms).unref();
+  }
+
+  async #readFiles(): Promise<PemFiles> {
+    const read = async (name: (typeof PEM_FILE_NAMES)[number]) => {
+      const bytes = await readFile(this.#paths[name]).catch((error: unknown) => {
+        throw new Error(`${name} cannot be read: ${this.#paths[name]}: ${describeSystemError(error)}`);
+      });
+      return decodePem(name, bytes);
+    };
+    return { cert: await read('cert'), key: await read('key'), ca: await read('ca') };
+  }
+
+  replace(files: PemFiles, done: (error: ConcordError | null) => void): void {
+    this.#enqueue(() => this.#replace(files)).then(
+      () => {
+        done(null);
+        // Let the response go out first, because the caller may have connected with the certificate just replaced.
+        setTimeout(() => this.#network.disconnectUntrustedPeers(), DISCONNECT_DELAY_MS).unref();
+      },
+      (error: unknown) => done(error instanceof ConcordError ? error : this.#toWriteError(error)),
+    );
+  }
+
+  async #replace(files: PemFiles): Promise<void> {
+    // Check write access first, so that either all three files are replaced or none.
+    await Promise.all(PEM_FILE_NAMES.map((name) => access(dirname(this.#paths[name]), constants.W_OK)));
+    try {
+      await validateCredentials(parseCredentials(files, this.name));
+    } catch (error) {
+      throw new ConcordError(
+        'INVALID',
+        `the certificate, key and CA are not valid together: ${(error as Error).message}`,
+      );
+    }
+    const directories = new Set<string>();
+    for (const name of PEM_FILE_NAMES) {
+      if (files[name] === (await readFile(this.#paths[name], 'utf8'))) continue;
+      await replaceFile(this.#paths[name], files[name]);
+      directories.add(dirname(this.#paths[name]));
+    }
+    for (const directory of directories) await syncDirectory(directory);
+    await this.#reloadNow();
+  }
+
+  #toWriteError(error: unknown): ConcordError {
+    const directory = dirname(this.#paths.cert);
+    return new ConcordError(
+      'BAD_CONFIG',
+      `this node cannot replace the files in ${directory}: ${describeSystemError(error)}`,
+    );
+  }
+}
+
+/** Replaces a file atomically and keeps its permissions. */
+async function replaceFile(path: string, text: string): Promise<void> {
+  const { mode } = await stat(path);
+  const temporary = `${path}.${randomBytes(4).toString('hex')}`;
+  try {
+    const file = await open(temporary, 'wx', mode);
+    try {
+      await file.writeFile(text);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    await rename(temporary, path);
+  } catch (error) {
+    await rm(temporary, { force: true });
+    throw error;
+  }
+}
+
+/** Makes renames in the directory survive a power failure. */
+async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path, 'r');
+  await directory.sync().finally(() => directory.close());
+}
+
+/** Lists the users that a CA change locks out, or null. A secret with no recorded CA counts as the previous CA's. */
+export function describeLockout(
+  current: Credentials,
+  previous: Credentials,
+  users: Iterable<readonly [name: string, user: User]>,
+): { count: number; users: string; advice: string } | null {
+  const canConnect = ({ secretHashes, authorities }: User, { authorities: trusted }: Credentials) =>
+    secretHashes.some((_, i) => trusted.some((id) => id.equals(authorities?.[i] ?? previous.rootId)));
+  const names = [...users]
+    .filter(([, user]) => !isInvitation(user) && canConnect(user, previous) && !canConnect(user, current))
+    .map(([name]) => name);
+  if (names.length === 0) return null;
+  const advice =
+    'these users have no secret for the new CA and cannot reconnect: restore the previous certificate, or run `concord user NAME secret` for each';
+  return { count: names.length, users: joinNames(names), advice };
+}

@@ -1,0 +1,74 @@
+/** Runs a node, and restarts it in the same process if it finds corrupt data, so that it resyncs automatically. */
+import type { Damage } from '../../protocol/schema/node-state.js';
+import type { NodeHandlers } from '../config/node-options.js';
+import type { Environment } from '../environment/environment.js';
+import type { Node } from '../server/node.js';
+import { type BootHandlers, type BootOptions, bootNode, isCorruption } from './boot.js';
+
+/** Maximum number of boots of a node in one process. If more are needed, repairs are not helping. */
+const BOOTS_MAX = 4;
+
+export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
+  /** Called after each boot, with the node's listen address. */
+  onListening(address: string): void;
+  onListenError(error: Error): void;
+  /** The node cannot continue, and a restart would not repair it. */
+  fatal(error: Error): void;
+}
+
+export class NodeRunner {
+  readonly #env: Environment;
+  readonly #options: BootOptions;
+  readonly #handlers: NodeRunnerHandlers;
+  #bootCount = 0;
+  #node: Node | null = null;
+  #isStopping = false;
+
+  constructor(env: Environment, options: BootOptions, handlers: NodeRunnerHandlers) {
+    this.#env = env;
+    this.#options = options;
+    this.#handlers = handlers;
+  }
+
+  /** The running node, or null while it is booting. */
+  get node(): Node | null {
+    return this.#node;
+  }
+
+  start(): void {
+    this.#boot([]);
+  }
+
+  stop(done: () => void): void {
+    this.#isStopping = true;
+    if (this.#node === null) done();
+    else this.#node.stop(done);
+  }
+
+  #boot(damaged: readonly Damage[]): void {
+    this.#bootCount++;
+    const handlers: BootHandlers = {
+      event: this.#handlers.event,
+      fatal: (error, damage) => this.#onFatal(error, damage === null ? [] : [damage]),
+    };
+    bootNode(this.#env, { ...this.#options, damaged }, handlers, (error, node) => {
+      if (this.#isStopping) return;
+      if (error !== null || node === null) return this.#handlers.fatal(error ?? new Error('the node did not start'));
+      this.#node = node;
+      node.start((listenError, address) => {
+        if (listenError !== null) this.#handlers.onListenError(listenError);
+        else this.#handlers.onListening(address);
+      });
+    });
+  }
+
+  #onFatal(error: Error, damaged: readonly Damage[]): void {
+    this.#node = null;
+    if (!isCorruption(error) || this.#bootCount === BOOTS_MAX || this.#isStopping) {
+      this.#handlers.fatal(error);
+      return;
+    }
+    this.#handlers.event('restarting to repair data', { error: error.message });
+    this.#boot(damaged);
+  }
+}

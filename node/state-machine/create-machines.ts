@@ -1,0 +1,91 @@
+/** Assembles the state machines of the coordination group `c` and of the shards from their services. */
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { FencingTokens } from '../engine/fences.js';
+import type { LaneLimits } from '../engine/lanes.js';
+import { Tables } from '../engine/tables/tables.js';
+import { LastBackup } from '../services/backups/last-backup.js';
+import { CacheLineCounts, type CacheLineLimits, CoherenceService } from '../services/cache/coherence-service.js';
+import { ValueStore } from '../services/cache/key-store.js';
+import { ClusterMap } from '../services/cluster/cluster-map.js';
+import type { MemberLimits } from '../services/cluster/members.js';
+import { type FileLimits, FileService, type OnVersionDeleted } from '../services/files/file-service.js';
+import { LockCounts } from '../services/locks/counts.js';
+import { LockService } from '../services/locks/locks.js';
+import type { LockLimits } from '../services/locks/model.js';
+import { MessageStore } from '../services/messages/message-store.js';
+import { QueueCounts } from '../services/queues/counts.js';
+import type { QueueLimits } from '../services/queues/limits.js';
+import { QueueService } from '../services/queues/queues.js';
+import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
+import { SessionService } from '../services/sessions/sessions.js';
+import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
+import { GroupMachine } from './group-machine.js';
+
+/** Overrides of the default limits, so that tests can set lower ones. */
+export interface MachineLimits {
+  readonly lanes?: LaneLimits;
+  readonly queue?: QueueLimits;
+  readonly sessions_max?: number;
+  readonly fence_marks_max?: number;
+  readonly locks?: LockLimits;
+  readonly semaphores?: SemaphoreLimits;
+  readonly members?: MemberLimits;
+  readonly lines?: CacheLineLimits;
+  readonly files?: FileLimits;
+  readonly users?: UserLimits;
+}
+
+/** The services' counters for metrics, since the node started. Installing a snapshot does not reset them. */
+export class ServiceCounts {
+  readonly locks = new LockCounts();
+  readonly lines = new CacheLineCounts();
+  readonly queues = new QueueCounts();
+}
+
+export interface CoordinationMachine {
+  readonly machine: GroupMachine;
+  readonly sessions: SessionService;
+  readonly locks: LockService;
+  readonly cluster: ClusterMap;
+  readonly files: FileService;
+  readonly users: UserService;
+}
+
+/** Creates the empty state machine of group `c`. `onVersionDeleted` is called for each deleted file version. */
+export function createCoordinationMachine(
+  tables = new Tables(),
+  limits: MachineLimits = {},
+  counts = new ServiceCounts(),
+  onVersionDeleted?: OnVersionDeleted,
+  onUserChange?: OnUserChange,
+): CoordinationMachine {
+  const sessions = new SessionService(tables, limits.sessions_max);
+  const clientOf = (session: number) => sessions.find(session)?.client ?? '';
+  const locks = new LockService(tables, clientOf, limits.locks, counts.locks);
+  const semaphores = new SemaphoreService(tables, clientOf, limits.semaphores);
+  semaphores.onPermitsRevoked = (session, owner, name, effects) =>
+    locks.notifyPermitsRevoked(session, owner, name, effects);
+  // The minimum token is read after `advance` has run for the entry, so locks that have expired are already gone.
+  const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.lowestHeldToken(index - 1));
+  const cluster = new ClusterMap(tables, limits.members);
+  const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
+  const users = new UserService(tables, sessions, limits.users, onUserChange);
+  const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
+  const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);
+  return { machine, sessions, locks, cluster, files, users };
+}
+
+/** Creates the empty state machine of a shard. The stores `messages` (queues) and `values` (keys) must be empty. */
+export function createShardMachine(
+  group: string,
+  tables = new Tables(),
+  limits: MachineLimits = {},
+  messages = new MessageStore(),
+  values = new ValueStore(),
+  counts = new ServiceCounts(),
+): GroupMachine {
+  const fences = new FencingTokens(tables, limits.fence_marks_max);
+  const queues = new QueueService(tables, messages, limits.queue, counts.queues);
+  const lines = new CoherenceService(tables, values, limits.lines, counts.lines);
+  return new GroupMachine(group, tables, [queues, lines], undefined, limits.lanes, fences);
+}

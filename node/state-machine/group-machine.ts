@@ -1,0 +1,585 @@
+/** The deterministic state machine of a Raft group: applies log entries to its services, each command exactly once. */
+
+import { FENCE_RULE, type Fence, parseFence } from '../../protocol/schema/fence.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
+import type { Envelope } from '../../protocol/wire/envelope.js';
+import {
+  type ClaimSource,
+  type HoldClaim,
+  RevocationCheck,
+  rejectRevokedWait,
+  type WaitClaim,
+} from '../engine/claims.js';
+import { NULL_VALUE } from '../engine/fast-codec.js';
+import { FencedWaits } from '../engine/fenced-waits.js';
+import { FencingTokens, rejectStaleToken } from '../engine/fences.js';
+import { type LaneLimits, Lanes, VOIDED } from '../engine/lanes.js';
+import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
+import { OperationDispatcher } from '../engine/operation-dispatcher.js';
+import { RULES_V4, Rules } from '../engine/rules.js';
+import {
+  type CacheNotice,
+  type CacheNotices,
+  type CommandId,
+  type Effects,
+  type Instant,
+  type LogPosition,
+  type OperationProvider,
+  type Outcome,
+  type Position,
+  type ProposedCommand,
+  type Reservations,
+  type ResourceUsage,
+  rejection,
+  result,
+  type Service,
+  type UnplannedSchedule,
+} from '../engine/service.js';
+import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
+import { numberRow } from '../engine/tables/stored-table.js';
+import type { Table } from '../engine/tables/table.js';
+import { stringKey } from '../engine/tables/table-keys.js';
+import type { Tables } from '../engine/tables/tables.js';
+import { WallClockTimeline } from '../engine/timeline.js';
+import type { SessionService } from '../services/sessions/sessions.js';
+import { StateDigest } from './digest.js';
+
+/** A waiting command that has received its final outcome. */
+export interface SettledCommand {
+  readonly session: number;
+  readonly lane: number;
+  readonly outcome: Outcome;
+}
+
+export interface ApplyResult {
+  /** The session that sent the command; `lane` is its sequence number. Both are 0 if the entry was not a command. */
+  readonly session: number;
+  readonly lane: number;
+  readonly outcome: Outcome | undefined;
+  /** The waiting commands that this entry completed, in order of completion. */
+  readonly settled: readonly SettledCommand[];
+  /** Sessions that this entry ended (in group `c`), or whose state it removed (in a shard). */
+  readonly ended: readonly number[];
+  readonly notices: readonly CacheNotice[];
+}
+
+const VOID = OPERATIONS['lane.void'].number;
+const CONFIRM = OPERATIONS['lane.confirm'].number;
+const OPEN = OPERATIONS['session.open'].number;
+const CLOSE = OPERATIONS['session.close'].number;
+
+const EXPIRED = rejection('SESSION_EXPIRED');
+const SKIPPED = rejection(
+  'INTERNAL',
+  'the command hit a bug in Concord and an operator skipped it: it had no effect; do not retry it until the bug is fixed',
+  { skipped: true },
+);
+
+export class GroupMachine {
+  readonly group: string;
+  /** Number of unknown or malformed entries that were ignored since this process started. */
+  ignoredEntries = 0;
+  /** Fault injection hook. It is called after each operation's handler has run, and can throw. */
+  afterOperation: ((operation: number) => void) | undefined;
+  readonly fences: FencingTokens;
+  readonly #fencedWaits: FencedWaits;
+  readonly #tables: Tables;
+  readonly #services: readonly (Service & ClaimSource)[];
+  readonly #operations: OperationDispatcher;
+  readonly #reservations: Reservations | undefined;
+  /** Defined only in group `c`, which stores the sessions. */
+  readonly #sessionTable: SessionService | undefined;
+  readonly #lanes: Lanes;
+  readonly #sweepTable: Table<string, number>;
+  readonly timeline: WallClockTimeline;
+  readonly rules: Rules;
+  readonly #effects: Effects;
+  readonly #laneOperations: OperationProvider<typeof LANE_SERVICE> = {
+    declaration: LANE_SERVICE,
+    // A cancellation must never be rejected because of its argument.
+    readers: { 'lane.void': () => [] },
+    handlers: {
+      'lane.void': () => VOIDED,
+      'lane.confirm': ([sequences], { session }, at) => this.#confirm(session, sequences, at),
+    },
+  };
+  /** Cluster time of the last applied entry, in ms. */
+  time = 0;
+  /** This field and the next two collect the effects of the entry that is being applied. */
+  #settled: SettledCommand[] = [];
+  #ended: number[] = [];
+  #notices: CacheNotice[] = [];
+
+  constructor(
+    group: string,
+    tables: Tables,
+    services: readonly (Service & ClaimSource)[],
+    sessionTable: SessionService | undefined,
+    limits?: LaneLimits,
+    fences = new FencingTokens(tables),
+  ) {
+    this.group = group;
+    this.#tables = tables;
+    this.#services = services;
+    this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
+    this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
+    this.#sessionTable = sessionTable;
+    this.#lanes = new Lanes(tables, limits, () => this.rules.version);
+    this.fences = fences;
+    this.#fencedWaits = new FencedWaits(tables);
+    this.#sweepTable = tables.open('marks', stringKey, numberRow);
+    this.timeline = new WallClockTimeline(tables);
+    this.rules = new Rules(tables);
+    this.#effects = {
+      settle: (session, lane, outcome) => this.#settle(session, lane, outcome),
+      endSession: (session) => this.#endSession(session),
+      notify: (notice) => this.#notices.push(notice),
+      canWait: (session) => this.#lanes.canWait(session),
+      hasCapacity: (session) => this.#lanes.hasCapacity(session),
+    };
+  }
+
+  service<S extends Service>(serviceClass: abstract new (...args: never) => S): S | undefined {
+    return this.#services.find((service) => service instanceof serviceClass) as S | undefined;
+  }
+
+  /** Loads a stored row before any entry is applied. See `Tables.loadRow`. @throws BadRow */
+  loadRow(key: Buffer, value: Buffer): Buffer | undefined {
+    return this.#tables.loadRow(key, value);
+  }
+
+  /** Call once after loading a checkpoint, with its last entry's cluster time. @throws BadRow if a row is missing */
+  onRestored(time: number): void {
+    this.time = time;
+    this.timeline.onRestored();
+    this.rules.onRestored();
+    this.#lanes.onRestored();
+    this.fences.onRestored();
+    this.#fencedWaits.onRestored();
+    for (const service of this.#services) service.onRestored?.(time);
+  }
+
+  /**
+   * Applies one entry; a malformed entry has no effect. Indexes must increase from call to call, and times must not
+   * decrease. An exception indicates a bug, and leaves the state unusable.
+   */
+  applyEntry(bytes: Buffer, position: LogPosition): ApplyResult {
+    this.#settled = [];
+    this.#ended = [];
+    this.#notices = [];
+    const lastEntryTime = this.time;
+    this.time = position.time;
+    const entry = decodeEntry(bytes);
+    const rules = this.rules.advance(position);
+    // Apply a timestamp first, so that work which is due at the new wall-clock time runs in this same entry.
+    if (entry?.kind === 'date')
+      this.timeline.applyTimestamp(entry.wall, entry.isClockReset, lastEntryTime, position, entry.spread, rules);
+    // Built field by field because this is the hot path: spreading two objects would cost more than all the rest.
+    const { timeline } = this;
+    const { index, term, time, version = Number.POSITIVE_INFINITY } = position;
+    const { hasTimestamp, lastJump } = timeline;
+    const at: Position = {
+      index,
+      term,
+      time,
+      version,
+      date: timeline.dateAt(time),
+      wall: timeline.wallAt(time),
+      hasTimestamp,
+      lastJump,
+      rules,
+    };
+    // End forbidden waits before time advances, so that they cannot receive a message or a lock that is now due.
+    if (entry?.kind === 'revoke' && rules >= RULES_V4)
+      this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
+    const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
+    if (!isDeferred) for (const service of this.#services) if (isDue(service, at)) service.advance?.(at, this.#effects);
+    let session = 0;
+    let lane = 0;
+    let outcome: Outcome | undefined;
+    if (entry?.kind === 'command' || entry?.kind === 'firstCommand') {
+      ({ session, lane } = entry.envelope);
+      outcome = this.#applyCommand(entry.envelope, entry.kind === 'command' ? undefined : entry.openAtIndex, at);
+    } else if (entry === undefined || !this.#applyInternalEntry(entry, at)) {
+      this.ignoredEntries++;
+    }
+    if (this.#ended.length > 0) {
+      for (const service of this.#services) service.onSessionsEnded?.(this.#ended, at, this.#effects);
+    }
+    return { session, lane, outcome, settled: this.#settled, ended: this.#ended, notices: this.#notices };
+  }
+
+  /**
+   * Applies an entry that an operator has skipped because it throws. No service runs. A command consumes its sequence
+   * number and gets `INTERNAL` as its cached response, so that the session's later commands can run.
+   */
+  skipEntry(bytes: Buffer, position: LogPosition): ApplyResult {
+    this.time = position.time;
+    this.rules.advance(position);
+    const entry = decodeEntry(bytes);
+    const empty = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
+    if (entry === undefined || !('envelope' in entry)) return empty;
+    const { session, lane: sequence, confirmed } = entry.envelope;
+    if (session === 0 || sequence === 0) return { ...empty, outcome: SKIPPED };
+    const existing = this.#lanes.find(session);
+    const rejected = existing
+      ? undefined
+      : this.#checkNewLane(session, entry.kind === 'command' ? undefined : entry.openAtIndex);
+    if (rejected !== undefined) return { ...empty, session, lane: sequence, outcome: rejected };
+    const lane = existing ?? this.#lanes.create(session);
+    const cached = this.#lanes.admit(lane, sequence, confirmed, true);
+    if (cached === undefined) this.#lanes.cacheResponse(lane, SKIPPED);
+    // The queue service, not the lane, caches a delivery's response, so the client must retry once more to get it.
+    const outcome =
+      cached === undefined ? SKIPPED : rejection('RETRY', 'an operator skipped this attempt of the command: retry it');
+    return { ...empty, session, lane: sequence, outcome };
+  }
+
+  /** Returns the cache recalls that a proposed command will cause when it is applied. */
+  predictNotices(command: ProposedCommand): readonly CacheNotice[] {
+    for (const service of this.#services) {
+      const notices = service.predictNotices?.(command);
+      if (notices !== undefined) return notices;
+    }
+    return [];
+  }
+
+  /**
+   * Serves a read from applied state. `time` is the current cluster time in ms. `wall` is the Unix time on the clocks
+   * of a majority (0: unknown), and `spread` how much later the true time can be, both in ms.
+   */
+  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
+    const { hasTimestamp } = this.timeline;
+    const date = this.timeline.previewDate(time, this.time, wall, spread);
+    const now = { time, date, wall: wall || this.timeline.wallAt(time), hasTimestamp, rules: this.rules.version };
+    const outcome = this.#operations.read({ operation, body, name }, now, this.#effects);
+    this.afterOperation?.(operation);
+    return outcome;
+  }
+
+  /** Returns an applied command's response, so that a retry needs no log entry. Undefined if it was not applied. */
+  cachedResponse(session: number, lane: number): Outcome | undefined {
+    if (lane === 0) return undefined;
+    return this.#reservations?.reservedResult(session, lane) ?? this.#lanes.cachedResponse(session, lane);
+  }
+
+  /** If false, the session's next command in this Raft group must be logged as a `firstCommand` entry. */
+  hasLane(session: number): boolean {
+    return this.#sessionTable?.isOpen(session) ?? this.#lanes.find(session) !== undefined;
+  }
+
+  /** Counts the session's commands that are waiting, or that waited and whose outcome is not yet confirmed. */
+  pendingCount(session: number): number {
+    return this.#lanes.find(session)?.pendingCount ?? 0;
+  }
+
+  /** Yields the sessions that have a lane or that a service watches. A shard must sweep them after they end. */
+  *sessions(): IterableIterator<number> {
+    yield* this.#lanes.sessions();
+    for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) yield session;
+  }
+
+  /** Returns the revocations that would end a waiting command or a hold in this Raft group. */
+  filterEffective(revocations: readonly Revocation[]): Revocation[] {
+    const check = new RevocationCheck(revocations);
+    const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
+    const affected = new Set(claims.map(({ session }) => session));
+    return revocations.filter(({ sessions }) => sessions.some((session) => affected.has(session)));
+  }
+
+  /** The log index of group `c` up to which ended sessions have been removed from this shard. */
+  get sweptIndex(): number {
+    return this.#sweepTable.get('horizon') ?? 0;
+  }
+
+  /** Maps each cache's session to the number of requests that wait for that cache to relinquish a cache line. */
+  blockedRequests(): Map<number, number> {
+    const requests = new Map<number, number>();
+    for (const service of this.#services)
+      for (const [session, waiting] of service.blockedRequests?.() ?? [])
+        requests.set(session, (requests.get(session) ?? 0) + waiting);
+    return requests;
+  }
+
+  /** Returns a cache's outstanding recalls, and the orphaned cache lines that it must recover as backup replica. */
+  noticesOf(session: number): CacheNotices {
+    for (const service of this.#services) {
+      const notices = service.noticesOf?.(session);
+      if (notices !== undefined) return notices;
+    }
+    return { recalls: [], orphans: [] };
+  }
+
+  /**
+   * Returns the earliest cluster time in ms at which due work needs a log entry, or Infinity. The parameters are those
+   * of `read`. A wall-clock deadline is due once the clocks show it, provided that the entry logs their reading.
+   */
+  deadline(time = this.time, wall = 0, spread = 0): number {
+    let earliest = Number.POSITIVE_INFINITY;
+    let date = Number.POSITIVE_INFINITY;
+    const wallNow = wall || this.timeline.wallAt(time);
+    for (const service of this.#services) {
+      earliest = Math.min(earliest, clusterDeadlineOf(service));
+      date = Math.min(date, dateDeadlineOf(service));
+      if (wallNow > 0) earliest = Math.min(earliest, time + wallDeadlineOf(service) - wallNow);
+    }
+    if (date === Number.POSITIVE_INFINITY) return earliest;
+    if (wall === 0) return Math.min(earliest, this.timeline.clusterTimeOf(date));
+    return Math.min(earliest, time + date - this.timeline.previewDate(time, this.time, wall, spread));
+  }
+
+  /** Yields the cron schedules whose next run the leader must compute. */
+  *unplannedSchedules(): IterableIterator<UnplannedSchedule> {
+    for (const service of this.#services) yield* service.unplannedSchedules?.() ?? [];
+  }
+
+  get hasWallClockDeadline(): boolean {
+    return this.#services.some((service) => dateDeadlineOf(service) < Number.POSITIVE_INFINITY);
+  }
+
+  /** Returns the cluster time in ms at which the group needs a log entry even if nothing is due, or Infinity. */
+  idleDeadline(): number {
+    let idle_ms_max = Number.POSITIVE_INFINITY;
+    for (const service of this.#services) idle_ms_max = Math.min(idle_ms_max, service.idle_ms_max ?? idle_ms_max);
+    return this.time + idle_ms_max;
+  }
+
+  resourceUsage(): ResourceUsage {
+    const { fences } = this;
+    return Object.assign(
+      {},
+      this.#lanes.resourceUsage(),
+      fences.resourceUsage(),
+      ...this.#services.map((service) => service.resourceUsage()),
+    );
+  }
+
+  /** Captures the rows that changed since the last checkpoint. Entries can be applied while the rows are written. */
+  beginCheckpoint(): CheckpointView {
+    return this.#tables.beginCheckpoint();
+  }
+
+  enableRowCounts(): void {
+    this.#tables.enableRowCounts();
+  }
+
+  /** The oldest row format version that can represent the current state. */
+  get rowsVersion(): number {
+    return this.#tables.version;
+  }
+
+  get dirtyBytes(): number {
+    return this.#tables.dirtyBytes;
+  }
+
+  /** Hashes the whole state, in linear time. Replicas that have applied the same entries return the same hash. */
+  fingerprint(): string {
+    return this.#tables.fingerprint();
+  }
+
+  /** The caller must add the stored rows of one of this group's checkpoints to the returned digest. */
+  createDigest(): StateDigest {
+    return new StateDigest(this.#tables);
+  }
+
+  /** Returns false if the entry does not apply to this Raft group. */
+  #applyInternalEntry(entry: InternalEntry, at: Position): boolean {
+    switch (entry.kind) {
+      case 'tick':
+      case 'digest':
+      case 'date':
+        return true;
+      case 'sweep':
+        if (this.#sessionTable !== undefined) return false;
+        this.#sweep(entry.horizon, entry.sessions);
+        return true;
+      case 'revoke':
+        if (at.rules < RULES_V4) return false;
+        for (const hold of this.#findForbiddenHolds(new RevocationCheck(entry.revocations)))
+          hold.end(at, this.#effects);
+        return true;
+      case 'fences':
+        if (this.#sessionTable !== undefined) return false;
+        this.fences.raiseFloor(entry.floor);
+        return true;
+      default:
+        return this.#services.some((service) => service.applyInternalEntry?.(entry, at, this.#effects));
+    }
+  }
+
+  #applyCommand(envelope: Envelope, openAtIndex: number | undefined, at: Position): Outcome {
+    const { session, lane: sequence, operation } = envelope;
+    if (envelope.group !== this.group)
+      return rejection('INVALID', `the command was sent to Raft group ${this.group}, but names another group`);
+    if (session === 0) return this.#openSession(envelope, at);
+    if (sequence === 0) return rejection('INVALID', "a command's sequence number must be at least 1");
+    let lane = this.#lanes.find(session);
+    if (lane === undefined) {
+      const reason = this.#checkNewLane(session, openAtIndex);
+      if (reason !== undefined) return reason;
+      lane = this.#lanes.create(session);
+    }
+    const freesSpace = operation === VOID || operation === CONFIRM || operation === CLOSE;
+    const cached = this.#lanes.admit(lane, sequence, envelope.confirmed, freesSpace);
+    this.#reservations?.confirmUpTo(session, lane.responses.confirmed, at);
+    if (cached !== undefined) return this.#respondToRetry(session, sequence, operation === VOID, cached, at);
+    const outcome = this.#runFenced(envelope, at);
+    // A session that has just closed itself no longer has a lane to cache the response in.
+    if (!this.#ended.includes(session)) this.#lanes.cacheResponse(lane, outcome);
+    return outcome;
+  }
+
+  /** Responds to a command that cannot run now, usually a retry or a `lane.void` of a command that has already run. */
+  #respondToRetry(session: number, sequence: number, isVoid: boolean, cached: Outcome, at: Position): Outcome {
+    const reserved = this.#reservations?.reservedResult(session, sequence);
+    if (reserved === undefined)
+      return isVoid && cached.form === 'pending' ? this.#cancelWait(session, sequence, at) : cached;
+    if (!isVoid || reserved.form !== 'result') return reserved;
+    this.#reservations?.cancel(session, sequence, at, this.#effects);
+    this.#lanes.settle(session, sequence, VOIDED);
+    return VOIDED;
+  }
+
+  /** Returns the rejection for a session that has no lane here, or undefined if a lane can be created for it. */
+  #checkNewLane(session: number, openAtIndex: number | undefined): Outcome | undefined {
+    if (this.#sessionTable !== undefined) {
+      if (!this.#sessionTable.isOpen(session)) return EXPIRED;
+    } else {
+      // A session without a lane can be new or ended, and only group `c` knows which. The leader saw it open at
+      // `openAtIndex` of `c`, which must not be older than this shard's last removal of ended sessions.
+      if (openAtIndex === undefined) return EXPIRED;
+      if (openAtIndex < this.sweptIndex)
+        return rejection('RETRY', 'the shard must check again that the session is still open: retry the command');
+      if (this.#lanes.isFull)
+        return rejection('RETRY', 'this Raft group has reached its limit of sessions: retry later');
+    }
+    return undefined;
+  }
+
+  /** `session.open` is the only command without a session. It is not deduplicated: a retry opens another session. */
+  #openSession(envelope: Envelope, at: Position): Outcome {
+    if (this.#sessionTable === undefined || envelope.operation !== OPEN || envelope.lane !== 0) {
+      return rejection('INVALID', 'a command must be sent in a session: open one first');
+    }
+    const fence = this.#applyFence(envelope, at);
+    return isOutcome(fence) ? fence : this.#execute(envelope, at, false);
+  }
+
+  #runFenced(envelope: Envelope, at: Position): Outcome {
+    const fence = this.#applyFence(envelope, at);
+    if (isOutcome(fence)) return fence;
+    const outcome = this.#execute(envelope, at, fence !== undefined);
+    if (fence !== undefined && outcome.form === 'pending')
+      this.#fencedWaits.add({ ...fence, session: envelope.session, lane: envelope.lane });
+    return outcome;
+  }
+
+  #execute(envelope: Envelope, at: Position, isFenced: boolean): Outcome {
+    const { since = 1, form = 'command' } = this.#operations.find(envelope.operation) ?? {};
+    if (at.version !== undefined && since > at.version) return rejection('UNKNOWN_COMMAND');
+    // Fenced reads go through the log like writes: a value read before the token is recorded could still change.
+    const outcome = this.#operations.run(isFenced ? form : 'command', envelope, at, this.#effects, at.hasTimestamp);
+    this.afterOperation?.(envelope.operation);
+    return outcome;
+  }
+
+  /** Records that the session has received the outcomes of these commands. */
+  #confirm(session: number, sequences: readonly number[], at: Position): Outcome {
+    const lane = this.#lanes.find(session);
+    if (lane !== undefined) {
+      for (const sequence of sequences)
+        if (this.#reservations?.confirm(session, sequence, at)) this.#lanes.confirmReserved(lane, sequence);
+      this.#lanes.confirm(lane, sequences);
+    }
+    return result(NULL_VALUE);
+  }
+
+  /** Records a command's token and rejects waits with older tokens. Returns the fence, if any, or a rejection. */
+  #applyFence({ fence: text }: Envelope, at: Position): Fence | Outcome | undefined {
+    if (text === '') return undefined;
+    const fence = parseFence(text);
+    if (fence === undefined) return rejection('INVALID', FENCE_RULE);
+    const rejected = this.fences.checkAndRecord(fence, at.index);
+    if (rejected !== undefined) return rejected;
+    const superseded = this.#fencedWaits.findSuperseded(fence);
+    if (superseded.length > 0) this.#removeWaiters(superseded, at);
+    for (const wait of superseded) this.#settle(wait.session, wait.lane, rejectStaleToken(wait, fence.token));
+    return fence;
+  }
+
+  /** The outcome `VOID` is cached until the client confirms it, because the `lane.void` can be retried too. */
+  #cancelWait(session: number, sequence: number, at: Position): Outcome {
+    this.#removeWaiters([{ session, lane: sequence }], at);
+    this.#fencedWaits.remove(session, sequence);
+    this.#lanes.settle(session, sequence, VOIDED);
+    return VOIDED;
+  }
+
+  #removeWaiters(commands: readonly CommandId[], at: Position): void {
+    for (const service of this.#services) service.cancelWaits?.(commands, at, this.#effects);
+  }
+
+  #findForbiddenWaits(check: RevocationCheck): WaitClaim[] {
+    return [...this.#services, this.#fencedWaits].flatMap((source) =>
+      check.findForbidden(source.waitClaims?.(check.sessions)),
+    );
+  }
+
+  #findForbiddenHolds(check: RevocationCheck): HoldClaim[] {
+    return this.#services.flatMap((source) => check.findForbidden(source.holdClaims?.(check.sessions)));
+  }
+
+  #endForbiddenWaits(check: RevocationCheck, at: Position): void {
+    const byCommand = new Map(this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
+    const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
+    if (waits.length > 0) this.#removeWaiters(waits, at);
+    for (const wait of waits) this.#settle(wait.session, wait.lane, rejectRevokedWait(wait));
+  }
+
+  #sweep(horizon: number, sessions: readonly number[]): void {
+    const watched = new Set(this.#watchedSessions());
+    for (const session of sessions) {
+      // A session's ID is the index that opened it, so a session that had ended by `horizon` has a lower ID.
+      if (session >= horizon || (this.#lanes.find(session) === undefined && !watched.delete(session))) continue;
+      watched.delete(session);
+      this.#endSession(session);
+    }
+    if (horizon > this.sweptIndex) this.#sweepTable.put('horizon', horizon);
+  }
+
+  *#watchedSessions(): IterableIterator<number> {
+    for (const service of this.#services) yield* service.watchedSessions?.() ?? [];
+  }
+
+  #settle(session: number, lane: number, outcome: Outcome): void {
+    this.#fencedWaits.remove(session, lane);
+    if (this.#lanes.settle(session, lane, outcome)) this.#settled.push({ session, lane, outcome });
+  }
+
+  #endSession(session: number): void {
+    this.#lanes.drop(session);
+    this.#fencedWaits.removeSession(session);
+    this.#ended.push(session);
+  }
+}
+
+function clusterDeadlineOf(service: Service): number {
+  return service.deadline?.() ?? Number.POSITIVE_INFINITY;
+}
+
+function dateDeadlineOf(service: Service): number {
+  return service.dateDeadline?.() ?? Number.POSITIVE_INFINITY;
+}
+
+function wallDeadlineOf(service: Service): number {
+  return service.wallDeadline?.() ?? Number.POSITIVE_INFINITY;
+}
+
+function isDue(service: Service, { time, date, wall = 0 }: Instant): boolean {
+  return clusterDeadlineOf(service) <= time || dateDeadlineOf(service) <= date || wallDeadlineOf(service) <= wall;
+}
+
+function isOutcome(value: Fence | Outcome | undefined): value is Outcome {
+  return value !== undefined && 'form' in value;
+}

@@ -1,0 +1,26 @@
+/** A replica's counters and histograms, which are read when metrics are requested. */
+import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
+import type { ElectionCounts } from './election-counts.js';
+import type { RequestCounts } from './request-counts.js';
+
+export class ReplicaCounts {
+  /** Command counts, shared by all Raft groups of the node. */
+  readonly commands: RequestCounts;
+  readonly elections: ElectionCounts;
+  /** Time from the arrival of a command to its response. */
+  readonly commandLatency = new DurationHistogram();
+  /** Time from the arrival of a read to its response. */
+  readonly readLatency = new DurationHistogram();
+  /** The number of entries in each proposed batch. */
+  readonly proposalSizes = new Histogram();
+  proposedBytes = 0;
+  rejectedProposals = 0;
+  /** Commands rejected for their fencing tokens, including commands that had waited. Counted on the leader. */
+  fencedCommands = 0;
+  appliedEntries = 0;
+
+  constructor(commands: RequestCounts, elections: ElectionCounts) {
+    this.commands = commands;
+    this.elections = elections;
+  }
+}

@@ -1,0 +1,61 @@
+/** Encodes the metadata of a checkpoint, which the state store commits together with the checkpoint's last rows. */
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { ROWS_VERSION } from '../engine/tables/row-store.js';
+import type { StateStore } from '../environment/state-store.js';
+import type { Configuration } from '../raft/types.js';
+import { StorageError, unsupportedFormatError } from './errors.js';
+
+export interface CheckpointMetadata {
+  /** The state store's key space that holds this checkpoint's rows. The group's rows in other spaces are obsolete. */
+  readonly space: number;
+  /** Index of the last applied entry. */
+  readonly index: number;
+  readonly term: number;
+  /** Cluster time of the last applied entry, in ms. */
+  readonly time: number;
+  /** The Raft configuration that is active at the last applied entry. */
+  readonly configuration: Configuration;
+  /** The format version of the checkpoint's rows. */
+  readonly rows: number;
+}
+
+const FORMAT_VERSION = 1;
+
+const nodeIds = list(text(LIMITS.id_length_max), LIMITS.members_max);
+const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(nodeIds, nodeIds, nodeIds), u32);
+
+export function encodeCheckpointMetadata({
+  space,
+  index,
+  term,
+  time,
+  configuration,
+  rows,
+}: CheckpointMetadata): Buffer {
+  const { voters, outgoing, learners } = configuration;
+  return encode([FORMAT_VERSION, space, index, term, time, [voters, outgoing, learners], rows]);
+}
+
+/** @throws StorageError with code FORMAT if the version is unsupported, or ROT if the bytes are malformed */
+export function decodeCheckpointMetadata(bytes: Buffer): CheckpointMetadata {
+  const value: unknown = decode(bytes);
+  const [format] = Array.isArray(value) ? value : [FORMAT_VERSION];
+  if (format !== FORMAT_VERSION) throw unsupportedFormatError('checkpoint', 0, 'checkpoint', format, FORMAT_VERSION);
+  const [, space, index, term, time, [voters, outgoing, learners], rows] = METADATA_SCHEMA.check(value);
+  const { oldest, newest } = ROWS_VERSION;
+  if (rows < oldest || rows > newest)
+    throw new StorageError(
+      'FORMAT',
+      'checkpoint',
+      0,
+      `the checkpoint has rows of version ${rows}, but this release reads versions ${oldest} to ${newest}`,
+    );
+  return { space, index, term, time, configuration: { voters, outgoing, learners }, rows };
+}
+
+/** @throws StorageError FORMAT if any group's metadata cannot be read */
+export function readCheckpointMetadata(store: StateStore): Map<string, CheckpointMetadata> {
+  return new Map([...store.allMetadata()].map(([group, bytes]) => [group, decodeCheckpointMetadata(bytes)]));
+}

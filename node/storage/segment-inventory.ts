@@ -1,0 +1,119 @@
+/**
+ * Tracks the highest entry of each Raft group in each log segment, to decide which segments can be deleted. Recovery
+ * and then the write-ahead log pass it every record, in order, once the record is durable.
+ */
+import { getOrInsert } from '../../protocol/util/maps.js';
+import { LogExtent } from './log-extent.js';
+import type { EndMarker, EntryBatchHeader, ResolvedStartRecord, StartRecord } from './log-format.js';
+
+interface SegmentContents {
+  readonly segment: number;
+  /** Bytes in use, or 0 while this is the newest segment. */
+  bytes: number;
+  /**
+   * The highest entry index of each Raft group in this segment. Entries that were overwritten or removed by a start
+   * record are excluded, so that old segments can be deleted even if a group gets no new entries.
+   */
+  readonly lastIndexes: Map<string, number>;
+}
+
+export interface SegmentPin {
+  readonly group: string;
+  /** The group no longer pins the segment once its entries up to this index are released. */
+  readonly index: number;
+  /** Size of the log from the pinned segment on. */
+  readonly bytes: number;
+}
+
+export class SegmentInventory {
+  /** Bytes in use in all segments except the newest. */
+  sealed_bytes = 0;
+  readonly #extents = new Map<string, LogExtent>();
+  /** Oldest first. The last segment is the one being written. */
+  readonly #segments: SegmentContents[] = [];
+
+  /** Number of the oldest segment, or 0 if there is none. */
+  get oldestSegment(): number {
+    return this.#segments[0]?.segment ?? 0;
+  }
+
+  /** Number of the newest segment, or 0 if there is none. */
+  get newestSegment(): number {
+    return this.#segments.at(-1)?.segment ?? 0;
+  }
+
+  /** Starts tracking `segment`, and seals the previous segment with `previous_bytes` in use. */
+  beginSegment(segment: number, previous_bytes: number): void {
+    const previous = this.#segments.at(-1);
+    if (previous !== undefined) previous.bytes = previous_bytes;
+    this.sealed_bytes += previous?.bytes ?? 0;
+    this.#segments.push({ segment, bytes: 0, lastIndexes: new Map() });
+  }
+
+  extentOf(group: string): LogExtent {
+    return getOrInsert(this.#extents, group, () => new LogExtent());
+  }
+
+  endMarkers(): EndMarker[] {
+    const markers = [...this.#extents].map(([group, { last }]) => ({ group, index: last }));
+    return markers.filter(({ index }) => index > 0);
+  }
+
+  /** Adds to a start record whether the entries after its index stay in the log. */
+  resolveStart(start: StartRecord): ResolvedStartRecord {
+    return { ...start, keepsSuffix: this.extentOf(start.group).termAt(start.index) === start.term };
+  }
+
+  applyStart(start: ResolvedStartRecord): void {
+    const { group, index, keepsSuffix } = start;
+    this.extentOf(group).applyStart(start);
+    for (const { lastIndexes } of this.#segments)
+      if (!keepsSuffix || (lastIndexes.get(group) ?? 0) <= index) lastIndexes.delete(group);
+  }
+
+  applyEntryBatch(batch: EntryBatchHeader): void {
+    const { group, first } = batch;
+    const extent = this.extentOf(group);
+    if (first <= extent.last) this.#truncateGroup(group, first - 1);
+    extent.applyEntryBatch(batch);
+    this.#segments.at(-1)?.lastIndexes.set(group, extent.last);
+  }
+
+  release(group: string, index: number): void {
+    this.extentOf(group).release(index);
+  }
+
+  get canDeleteOldest(): boolean {
+    const [oldest] = this.#segments;
+    return oldest !== undefined && this.#segments.length > 1 && this.#pinningGroup(oldest) === null;
+  }
+
+  removeOldest(): void {
+    this.sealed_bytes -= this.#segments.shift()?.bytes ?? 0;
+  }
+
+  /** Returns the pin on the oldest sealed segment that is still needed, or null if none is needed. */
+  findPin(bytes: number): SegmentPin | null {
+    let remaining_bytes = this.sealed_bytes + bytes;
+    for (const contents of this.#segments.slice(0, -1)) {
+      const pinning = this.#pinningGroup(contents);
+      if (pinning !== null) return { ...pinning, bytes: remaining_bytes };
+      remaining_bytes -= contents.bytes;
+    }
+    return null;
+  }
+
+  #truncateGroup(group: string, last: number): void {
+    const { floor } = this.extentOf(group);
+    for (const { lastIndexes } of this.#segments)
+      if ((lastIndexes.get(group) ?? 0) > last) {
+        if (last > floor) lastIndexes.set(group, last);
+        else lastIndexes.delete(group);
+      }
+  }
+
+  #pinningGroup({ lastIndexes }: SegmentContents): { group: string; index: number } | null {
+    for (const [group, index] of lastIndexes) if (index > this.extentOf(group).released) return { group, index };
+    return null;
+  }
+}

@@ -1,0 +1,158 @@
+/** Creates the next log segment in the background, so that an append does not have to wait for it. */
+import type { Scheduler } from '../../protocol/platform/env.js';
+import { type FileError, type FileSystem, isOutOfSpace } from '../environment/environment.js';
+import { roundUpToSectors } from './log-format.js';
+import { createSegment, type Segment } from './segment.js';
+
+const DISK_FULL_RETRY_MS = 1000;
+/** On a copy-on-write file system, a new segment must leave this much free space, or its own size if less. */
+const HEADROOM_BYTES = 4 << 20;
+
+interface PreallocatorOptions {
+  readonly files: FileSystem;
+  readonly scheduler: Scheduler;
+  readonly directory: string;
+  /** Size of a segment, unless a larger write batch is waiting. */
+  readonly segment_bytes: number;
+  /** Called if the disk fails for any reason other than being full. */
+  readonly fatal: (error: FileError) => void;
+}
+
+/** An append that is waiting for the next segment. There is at most one. */
+interface SegmentRequest {
+  readonly size: number;
+  readonly onReady: (segment: Segment) => void;
+}
+
+export class SegmentPreallocator {
+  readonly #options: PreallocatorOptions;
+  #nextId: number;
+  #ready: Segment | null;
+  #request: SegmentRequest | null = null;
+  #state: 'idle' | 'making' | 'waiting' | 'closed' = 'idle';
+  #retryTimer: { cancel(): void } | null = null;
+  #isDiskFull = false;
+  #onClosed: (() => void) | null = null;
+  /** True once an overwrite has failed for lack of space. Preallocation then competes with appends for space. */
+  #isCopyOnWrite = false;
+
+  /** `ready` is the preallocated segment that recovery found, if any. It must have the number `id`. */
+  constructor(options: PreallocatorOptions, id: number, ready: Segment | null) {
+    this.#options = options;
+    this.#nextId = id;
+    this.#ready = ready;
+  }
+
+  /** True while there is no disk space for the next segment. Preallocation is retried automatically. */
+  get isOutOfSpace(): boolean {
+    return this.#isDiskFull;
+  }
+
+  preallocate(): void {
+    if (this.#ready === null && this.#state === 'idle') this.#createIfSpace();
+  }
+
+  /** Calls `onReady` with the next segment as soon as it exists and has at least `size` bytes. */
+  take(size: number, onReady: (segment: Segment) => void): void {
+    this.#request = { size, onReady };
+    if (this.#state === 'idle') this.#serveRequest();
+  }
+
+  /** Retries immediately if preallocation is waiting for disk space, because some may have been freed. */
+  retryNow(): void {
+    if (this.#state !== 'waiting') return;
+    this.#retryTimer?.cancel();
+    this.#createIfSpace();
+  }
+
+  /**
+   * Deletes the preallocated segment after an append has failed for lack of space. On a copy-on-write file system the
+   * segment reserves nothing for later writes, but its space lets the node run the commands that free more.
+   */
+  deletePreallocated(): void {
+    this.#isCopyOnWrite = true;
+    const ready = this.#ready;
+    if (ready === null || this.#state !== 'idle') return;
+    this.#isDiskFull = true;
+    this.#state = 'making';
+    // If the deletion fails, the next attempt replaces the file. Recovery works with or without it.
+    const onDeleted = () => (this.#state === 'closed' ? this.#onClosed?.() : this.#scheduleRetry());
+    this.#closeReadySegment(() => this.#options.files.remove(ready.path, onDeleted));
+  }
+
+  /** Cancels preallocation and closes a finished segment. A waiting append never gets its segment. */
+  close(done: () => void): void {
+    const state = this.#state;
+    this.#state = 'closed';
+    this.#request = null;
+    this.#retryTimer?.cancel();
+    if (state === 'making') this.#onClosed = done;
+    else this.#closeReadySegment(done);
+  }
+
+  #serveRequest(): void {
+    const ready = this.#ready;
+    const request = this.#request;
+    if (request === null) return;
+    if (ready !== null && ready.size >= request.size) {
+      this.#ready = null;
+      this.#request = null;
+      this.#nextId++;
+      request.onReady(ready);
+    } else {
+      this.#state = 'making';
+      this.#closeReadySegment(() => this.#createIfSpace());
+    }
+  }
+
+  #createIfSpace(): void {
+    if (!this.#isCopyOnWrite || this.#request !== null || this.#state === 'closed') {
+      this.#create();
+      return;
+    }
+    // Check the free space first, because a futile attempt would briefly fill the disk and make appends fail.
+    this.#state = 'making';
+    const { files, directory, segment_bytes } = this.#options;
+    files.room(directory, (error, free_bytes) => {
+      const hasSpace = error !== null || free_bytes >= segment_bytes + Math.min(segment_bytes, HEADROOM_BYTES);
+      if (hasSpace || this.#state === 'closed') return this.#create();
+      this.#isDiskFull = true;
+      this.#scheduleRetry();
+    });
+  }
+
+  #create(): void {
+    if (this.#state === 'closed') {
+      this.#onClosed?.();
+      return;
+    }
+    this.#state = 'making';
+    const { segment_bytes } = this.#options;
+    const size = roundUpToSectors(Math.max(segment_bytes, this.#request?.size ?? 0));
+    const isCancelled = () => this.#state === 'closed';
+    const isUrgent = () => this.#request !== null;
+    createSegment({ ...this.#options, id: this.#nextId, size, isCancelled, isUrgent }, (error, segment) => {
+      this.#ready = segment;
+      if (this.#state === 'closed') return this.#closeReadySegment(() => this.#onClosed?.());
+      this.#isDiskFull = isOutOfSpace(error);
+      if (this.#isDiskFull) this.#scheduleRetry();
+      else if (error) this.#options.fatal(error);
+      else {
+        this.#state = 'idle';
+        this.#serveRequest();
+      }
+    });
+  }
+
+  #scheduleRetry(): void {
+    this.#state = 'waiting';
+    this.#retryTimer = this.#options.scheduler.after(DISK_FULL_RETRY_MS, () => this.#createIfSpace());
+  }
+
+  #closeReadySegment(done: () => void): void {
+    const ready = this.#ready;
+    this.#ready = null;
+    if (ready === null) done();
+    else ready.file.close(done);
+  }
+}
